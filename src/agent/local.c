@@ -187,7 +187,7 @@ static const char *delegate(struct arena *arena, const struct check_spec *check,
         buf_printf(&text, " tag=%s", check_tag(check, tag));
     if (check->initial != CHECK_NONE)
         buf_printf(&text, " initial=%s", check_status_name(check->initial));
-    const char *copy = xcheck(arena_copy(arena, xbuf_cstr(&text), text.len));
+    const char *copy = arena_copy(arena, buf_cstr(&text), text.len);
     buf_fini(&text);
     return copy;
 }
@@ -261,8 +261,8 @@ static int derive_registered(const struct local_instance *i, const struct agent_
 {
     const struct instance_spec *d = i->stated.spec;
     struct spec_parts p = {.host = host,
-                           .checks = xcheck(arena_alloc(arena, (d->n_checks + 1U) * sizeof(*p.checks))),
-                           .meta = xcheck(arena_alloc(arena, d->n_meta * sizeof(*p.meta)))};
+                           .checks = arena_alloc(arena, (d->n_checks + 1U) * sizeof(*p.checks)),
+                           .meta = arena_alloc(arena, d->n_meta * sizeof(*p.meta))};
     for (size_t k = 0; k < d->n_checks; k++) {
         const char *text = d->more->checks[k].text;
         if (local_runs_check(i, k)) {
@@ -278,7 +278,7 @@ static int derive_registered(const struct local_instance *i, const struct agent_
     write_source(&i->stated, host->name, p.source);
     CSTR_COPY_UNTIL(p.host_address, host->address, ",");
     select_meta(&p, d);
-    return xcheck_code(spec_edit(d, edit_registered, &p, out, e));
+    return spec_edit(d, edit_registered, &p, out, e);
 }
 
 static void edit_probed(struct spec_input *in, const void *parts)
@@ -293,14 +293,14 @@ static int derive_probed(const struct local_instance *i, const struct agent_host
     const struct instance_spec *d = i->stated.spec;
     struct spec_parts p = {.host = host,
                            .address = i->stated.check_address,
-                           .checks = xcheck(arena_alloc(arena, d->n_checks * sizeof(*p.checks)))};
+                           .checks = arena_alloc(arena, d->n_checks * sizeof(*p.checks))};
     for (size_t k = 0; k < d->n_checks; k++)
         if (local_runs_check(i, k))
             p.checks[p.n_checks++] = d->more->checks[k].text;
     if (p.n_checks == 0)
         return 0;
     snprintf(p.id, sizeof(p.id), "%016" PRIx64, manifest_key(i->stated.service, d->id));
-    return xcheck_code(spec_edit(d, edit_probed, &p, out, e));
+    return spec_edit(d, edit_probed, &p, out, e);
 }
 
 int local_derive(struct local_instance *i, const struct agent_host *host, struct err *e)

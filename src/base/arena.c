@@ -6,9 +6,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/xalloc.h"
+
 #define ALIGN     _Alignof(max_align_t)
 #define BLOCK_MIN 8192
-#define TOTAL_MAX (SIZE_MAX / 8) /* keeps the size calculations from overflowing */
+#define BLOCK_MAX (SIZE_MAX / 8) /* keeps the size calculations from overflowing */
 
 struct arena_block {
     struct arena_block *next;
@@ -16,7 +18,7 @@ struct arena_block {
     _Alignas(max_align_t) uint8_t bytes[];
 };
 
-/* Makes a new block of at least `size` bytes the arena's current one. Returns it, or NULL if out of memory. */
+/* Makes a new block of at least `size` bytes the arena's current one. Returns it. */
 static struct arena_block *add_block(struct arena *a, size_t size)
 {
     size_t cap = BLOCK_MIN;
@@ -24,9 +26,7 @@ static struct arena_block *add_block(struct arena *a, size_t size)
         cap = 2 * a->blocks->cap;
     while (cap < size)
         cap *= 2;
-    struct arena_block *b = malloc(sizeof(*b) + cap);
-    if (b == NULL)
-        return NULL;
+    struct arena_block *b = xmalloc(sizeof(*b) + cap);
     *b = (struct arena_block){.next = a->blocks, .cap = cap};
     a->blocks = b;
     return b;
@@ -34,17 +34,12 @@ static struct arena_block *add_block(struct arena *a, size_t size)
 
 void *arena_alloc(struct arena *a, size_t size)
 {
-    size_t limit = a->limit;
-    if (limit == 0)
-        limit = TOTAL_MAX;
-    if (size > TOTAL_MAX || a->used + size > limit)
-        return NULL;
+    if (size > BLOCK_MAX)
+        exit_out_of_memory();
     size = (size + ALIGN - 1) / ALIGN * ALIGN;
     struct arena_block *b = a->blocks;
     if (b == NULL || b->cap - b->used < size)
         b = add_block(a, size);
-    if (b == NULL)
-        return NULL;
     a->used += size;
     b->used += size;
     return b->bytes + b->used - size;
@@ -52,21 +47,18 @@ void *arena_alloc(struct arena *a, size_t size)
 
 void *arena_zalloc(struct arena *a, size_t size)
 {
-    void *p = arena_alloc(a, size);
-    if (p != NULL)
-        memset(p, 0, size);
-    return p;
+    return memset(arena_alloc(a, size), 0, size);
 }
 
 char *arena_copy(struct arena *a, const void *bytes, size_t len)
 {
     char *copy = arena_zalloc(a, len + 1);
-    if (copy != NULL && len > 0)
+    if (len > 0)
         memcpy(copy, bytes, len);
     return copy;
 }
 
-void arena_reset(struct arena *a, size_t limit)
+void arena_reset(struct arena *a)
 {
     while (a->blocks != NULL && a->blocks->next != NULL) {
         struct arena_block *b = a->blocks;
@@ -76,12 +68,11 @@ void arena_reset(struct arena *a, size_t limit)
     if (a->blocks != NULL)
         a->blocks->used = 0;
     a->used = 0;
-    a->limit = limit;
 }
 
 void arena_fini(struct arena *a)
 {
-    arena_reset(a, 0);
+    arena_reset(a);
     free(a->blocks);
     a->blocks = NULL;
 }

@@ -5,24 +5,19 @@
 #include <stdint.h>
 #include <stdlib.h>
 
+#include "base/xalloc.h"
+
 /* The number of elements. The compiler warns if `array` is a pointer. */
 #define ARRAY_LEN(array) (sizeof(array) / sizeof((array)[0]))
 
 /* Makes room for one more item of `size` bytes in an array that holds `n`. The capacity starts at `first_cap` and
- * doubles. Returns the array, which may have moved, or NULL if allocation fails; `items` and `*cap` then stay valid. */
-static inline void *array_reserve(void *items, size_t size, size_t n, size_t *cap, size_t first_cap)
+ * doubles. Returns the array, which may have moved. */
+static inline NEVER_NULL void *array_reserve(void *items, size_t size, size_t n, size_t *cap, size_t first_cap)
 {
     if (n < *cap)
         return items;
-    size_t new_cap = 2 * *cap;
-    if (*cap == 0)
-        new_cap = first_cap;
-    if (new_cap > SIZE_MAX / size)
-        return NULL;
-    void *grown = realloc(items, new_cap * size);
-    if (grown != NULL)
-        *cap = new_cap;
-    return grown;
+    *cap = *cap == 0 ? first_cap : 2 * *cap;
+    return xreallocarray(items, *cap, size);
 }
 
 #endif

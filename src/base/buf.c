@@ -7,10 +7,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/must.h"
 #include "base/text/utf8.h"
+#include "base/xalloc.h"
 
 #define BUF_CAP_MIN 64
+#define BUF_LEN_MAX (SIZE_MAX / 4) /* keeps the capacity from overflowing */
 
 void buf_init(struct buf *b, size_t limit)
 {
@@ -29,38 +32,27 @@ void buf_reset(struct buf *b)
     b->failed = false;
 }
 
-/* Ensures capacity for `need` bytes plus a terminating NUL. Returns false if out of memory. */
-static bool grow(struct buf *b, size_t need)
+/* Ensures capacity for `need` bytes plus a terminating NUL. */
+static void grow(struct buf *b, size_t need)
 {
     if (need < b->cap)
-        return true;
-    size_t cap = b->cap;
-    if (cap == 0)
-        cap = BUF_CAP_MIN;
+        return;
+    size_t cap = MAX(b->cap, BUF_CAP_MIN);
     while (cap <= need)
-        if (__builtin_mul_overflow(cap, (size_t)2, &cap))
-            return false;
-    uint8_t *data = realloc(b->data, cap);
-    if (data == NULL)
-        return false;
-    b->data = data;
+        cap *= 2;
+    b->data = xrealloc(b->data, cap);
     b->cap = cap;
-    return true;
 }
 
 uint8_t *buf_reserve(struct buf *b, size_t n)
 {
-    size_t need;
-    if (b->failed)
-        return NULL;
-    bool overflows = __builtin_add_overflow(b->len, n, &need);
-    bool exceeds_limit = b->limit != 0 && need > b->limit;
-    if (overflows || exceeds_limit)
+    if (b->limit != 0 && (b->len > b->limit || n > b->limit - b->len))
         b->failed = true;
-    else
-        b->failed = !grow(b, need);
     if (b->failed)
         return NULL;
+    if (n > BUF_LEN_MAX - b->len)
+        exit_out_of_memory();
+    grow(b, b->len + n);
     return b->data + b->len;
 }
 
@@ -97,9 +89,9 @@ void buf_printf(struct buf *b, const char *fmt, ...)
         room = b->cap - b->len;
     }
     int n = vsnprintf(end, room, fmt, args);
-    if (n < 0) {
-        b->failed = true;
-    } else if (buf_reserve(b, (size_t)n) != NULL) {
+    if (n < 0) /* Our formats fail only if libc cannot allocate. */
+        exit_out_of_memory();
+    if (buf_reserve(b, (size_t)n) != NULL) {
         if ((size_t)n >= room)
             vsnprintf((char *)b->data + b->len, (size_t)n + 1, fmt, args_copy);
         b->len += (size_t)n;

@@ -1,5 +1,6 @@
-/* A growable byte buffer with an optional size limit. Errors are sticky, so the caller can append several times and
- * check `failed` once at the end. It allocates memory and is therefore not used on the DNS query path. */
+/* A growable byte buffer with an optional size limit. An append that would exceed the limit sets `failed` and leaves
+ * the contents unchanged, so the caller can append several times and check once at the end. A buffer without a limit
+ * never fails. It allocates memory and is therefore not used on the DNS query path. */
 #ifndef BASE_BUF_H
 #define BASE_BUF_H
 
@@ -13,7 +14,7 @@ struct buf {
     uint8_t *data; /* owned; NULL while cap is 0 */
     size_t len, cap;
     size_t limit; /* Maximum length in bytes, or 0 for unlimited. */
-    bool failed;  /* An append exceeded the limit or ran out of memory. Later appends are ignored. */
+    bool failed;  /* An append exceeded the limit. Later appends are ignored. */
 };
 
 /* Initializes an empty buffer of at most `limit` bytes, or without a limit if that is 0. Does not allocate.
@@ -23,17 +24,17 @@ void buf_init(struct buf *b, size_t limit);
 void buf_fini(struct buf *b);
 /* Clears the contents and the error flag, but keeps the memory. */
 void buf_reset(struct buf *b);
-/* Appends `len` bytes. On error, sets `failed` and leaves the contents unchanged. */
+/* Appends `len` bytes. */
 void buf_append(struct buf *b, const void *data, size_t len);
-/* Appends a string without its NUL. On error, sets `failed` and leaves the contents unchanged. */
+/* Appends a string without its NUL. */
 void buf_puts(struct buf *b, const char *s);
-/* Appends one byte. On error, sets `failed` and leaves the contents unchanged. */
+/* Appends one byte. */
 void buf_putc(struct buf *b, char c);
-/* Appends formatted text without a NUL. On error, sets `failed` and leaves the contents unchanged. */
+/* Appends formatted text without a NUL. */
 void buf_printf(struct buf *b, const char *fmt, ...) PRINTF_LIKE(2, 3);
 /* Removes the first `n` bytes (n <= len) and moves the rest to the front. */
 void buf_consume(struct buf *b, size_t n);
-/* Returns space for `n` more bytes at data + len, or sets `failed` and returns NULL. The caller must add the number of
+/* Returns space for `n` more bytes at data + len, or NULL if the buffer has failed. The caller must add the number of
  * bytes that it writes to `len`. */
 uint8_t *buf_reserve(struct buf *b, size_t n);
 /* Returns the contents as a NUL-terminated string, valid until the next append. The NUL is not counted in `len`. */

@@ -4,6 +4,7 @@
 
 #include "base/hash.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 
 void fair_init(struct fair_queue *q, uint32_t limit, uint64_t seed)
 {
@@ -19,7 +20,7 @@ void fair_fini(struct fair_queue *q)
     map_fini(&q->shares);
 }
 
-/* Returns a new reference to the share `name` below `parent`, which is created if necessary, or NULL if out of memory.
+/* Returns a new reference to the share `name` below `parent`, which is created if necessary.
  * The keyed hash stands for the name. A collision would only make two siblings use one share. */
 static struct fair_share *child_get(struct fair_queue *q, struct fair_share *parent, const char *name)
 {
@@ -31,9 +32,7 @@ static struct fair_share *child_get(struct fair_queue *q, struct fair_share *par
             s->refs++;
             return s;
         }
-    struct fair_share *s = malloc(sizeof(*s));
-    if (s == NULL)
-        return NULL;
+    struct fair_share *s = xmalloc(sizeof(*s));
     *s = (struct fair_share){.parent = parent, .refs = 1, .is_admin = name == NULL};
     parent->refs++;
     list_init(&s->turn);
@@ -48,8 +47,6 @@ static struct fair_share *child_get(struct fair_queue *q, struct fair_share *par
 struct fair_share *fair_get(struct fair_queue *q, const char *token, const char *service)
 {
     struct fair_share *parent = child_get(q, &q->root, token);
-    if (parent == NULL)
-        return NULL;
     struct fair_share *s = child_get(q, parent, service);
     fair_put(q, parent);
     return s;

@@ -38,7 +38,7 @@ struct fair_queue {
 
 void fair_init(struct fair_queue *q, uint32_t limit, uint64_t seed);
 void fair_fini(struct fair_queue *q); /* Frees all shares. */
-/* Returns a reference to a service's share, or NULL if out of memory. `token` is NULL for administrators. */
+/* Returns a reference to a service's share. `token` is NULL for administrators. */
 struct fair_share *fair_get(struct fair_queue *q, const char *token, const char *service);
 /* Releases a reference. The last one frees the share, and releases its reference to its parent. Accepts NULL. */
 void fair_put(struct fair_queue *q, struct fair_share *s);

@@ -8,7 +8,7 @@
  *     json_close(&j, ']');
  *     json_close(&j, '}');
  *
- * `key` is an ASCII constant that needs no escaping, or NULL inside an array. Errors set the buffer's `failed` flag. */
+ * `key` is an ASCII constant that needs no escaping, or NULL inside an array. */
 #ifndef BASE_JSON_H
 #define BASE_JSON_H
 

@@ -11,11 +11,11 @@
  * them. */
 #include "base/map.h"
 
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/must.h"
+#include "base/xalloc.h"
 
 static size_t count_buckets(const struct map *m)
 {
@@ -70,28 +70,23 @@ struct map_node *map_next(const struct map_node *n)
     return at;
 }
 
-/* Ensures capacity for one more bucket. The array is full, and is doubled, when n_buckets is a power of two. Returns
- * false if out of memory. */
-static bool reserve_bucket(struct map *m)
+/* Ensures capacity for one more bucket. The array is full, and is doubled, when n_buckets is a power of two. */
+static void reserve_bucket(struct map *m)
 {
     if (m->n_buckets != m->half)
-        return true;
+        return;
     size_t n = count_buckets(m);
-    struct map_node **bigger = realloc(m->buckets, 2 * n * sizeof(struct map_node *));
-    if (bigger == NULL)
-        return false;
+    struct map_node **bigger = xreallocarray(m->buckets, 2 * n, sizeof(struct map_node *));
     if (m->buckets == NULL)
         memcpy(bigger, m->initial, sizeof(m->initial));
     m->buckets = bigger;
     m->n_buckets = m->half = n;
-    return true;
 }
 
-/* Adds a bucket by splitting an existing chain. Does nothing if out of memory. */
+/* Adds a bucket by splitting an existing chain. */
 static void grow(struct map *m)
 {
-    if (!reserve_bucket(m))
-        return;
+    reserve_bucket(m);
     size_t added = m->n_buckets++;
     size_t from = added - m->half;
     if (m->n_buckets == 2 * m->half)

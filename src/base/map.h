@@ -7,7 +7,7 @@
  *         if (strcmp(other->name, name) == 0) ...
  *     map_insert(&m, &user->node, h);
  *
- * A zeroed map is empty. If there is no memory to grow, the map keeps working with longer chains. */
+ * A zeroed map is empty. */
 #ifndef BASE_MAP_H
 #define BASE_MAP_H
 
@@ -39,7 +39,7 @@ void map_prefetch_bucket(const struct map *m, uint64_t hash);
 void map_prefetch_first(const struct map *m, uint64_t hash);
 /* Returns the next entry with the same hash, or NULL. */
 struct map_node *map_next(const struct map_node *n);
-/* Inserts `n` without checking for duplicates. Cannot fail. */
+/* Inserts `n` without checking for duplicates. */
 void map_insert(struct map *m, struct map_node *n, uint64_t hash);
 /* Removes `n`, which must be in the map. */
 void map_remove(struct map *m, struct map_node *n);

@@ -7,7 +7,7 @@
  *     writer_close_map(&w);
  *
  * The JSON back end is here, and the RESP back end is in api/resp/resp_backend.h. `key` is an ASCII constant inside a
- * map, and NULL elsewhere. Errors set the `failed` flag of `out`. */
+ * map, and NULL elsewhere. */
 #ifndef BASE_WRITER_H
 #define BASE_WRITER_H
 

@@ -1,37 +1,37 @@
-/* Allocation that cannot fail, for src/client, src/cli and src/agent only (tests/tree/layers checks that). If memory
- * runs out, the program prints one line and exits with status 1. The server must survive that, so it and the code that
- * it shares with these programs return ERR_NOMEM.
+/* Allocation that cannot fail. If memory runs out, the program writes one line and exits with status 1, and its unit
+ * starts it again (docs/design/core.md).
  *
- * If a peer or a file controls a size, check it against a limit first. Pure code may call these functions, and so may
- * any thread. Release the memory with free(). */
+ * If a peer or a file controls a size or a count, check it against a limit first. Pure code may call these functions,
+ * and so may any thread. Release the memory with free(). */
 #ifndef BASE_XALLOC_H
 #define BASE_XALLOC_H
 
 #include <stddef.h>
 
-#include "base/buf.h"
 #include "base/err.h"
 
-/* Prints "PROGRAM: out of memory" to stderr and exits. Like a crash, it flushes no stream and undoes nothing. */
-_Noreturn void exit_out_of_memory(void);
+#define NEVER_NULL __attribute__((returns_nonnull, warn_unused_result))
 
-/* Returns `p`, the result of another allocator such as arena_alloc, array_reserve or json_object. Exits if it is
- * NULL. */
-void *xcheck(void *p) MUST_CHECK;
-/* Returns `rc`, the result of a function that the server uses too. Exits if it is ERR_NOMEM. */
-int xcheck_code(int rc);
+/* Reports the lack of memory and exits. Like a crash, it flushes no stream and undoes nothing. */
+_Noreturn void exit_out_of_memory(void);
+/* Replaces the default report, which prints "PROGRAM: out of memory" to stderr. `report` must not allocate, and is
+ * called at most once. Call this before starting threads. */
+void xalloc_set_report(void (*report)(void));
+
+/* Returns `p`, the result of a library's allocator such as json_object. Exits if it is NULL. */
+void *xcheck(void *p) NEVER_NULL;
 
 /* These behave like their namesakes, but never return NULL, not even for a size of 0. */
-void *xmalloc(size_t size) MUST_CHECK;
-void *xcalloc(size_t n, size_t size) MUST_CHECK;
-void *xrealloc(void *p, size_t size) MUST_CHECK;
-char *xstrdup(const char *s) MUST_CHECK;
-char *xasprintf(const char *fmt, ...) PRINTF_LIKE(1, 2) MUST_CHECK; /* Returns the formatted string. */
+void *xmalloc(size_t size) NEVER_NULL;
+void *xcalloc(size_t n, size_t size) NEVER_NULL;
+void *xrealloc(void *p, size_t size) NEVER_NULL;
+void *xreallocarray(void *p, size_t n, size_t size) NEVER_NULL;
+void *xaligned_alloc(size_t alignment, size_t size) NEVER_NULL; /* `size` need not be a multiple of `alignment`. */
+char *xstrdup(const char *s) NEVER_NULL;
+char *xstrndup(const char *s, size_t n) NEVER_NULL;
+char *xasprintf(const char *fmt, ...) PRINTF_LIKE(1, 2) NEVER_NULL; /* Returns the formatted string. */
 
-/* Exits if an append to `b` has failed. The buffer must have no limit, so that only a lack of memory can be the cause.
- * Call it before the contents are used. */
-void xbuf_check(const struct buf *b);
-/* Returns buf_cstr(b) after xbuf_check(b). */
-const char *xbuf_cstr(struct buf *b);
+/* The allocator for ev_set_allocator: like xrealloc, but a size of 0 frees `p` and returns NULL. */
+void *xalloc_for_libev(void *p, long size);
 
 #endif

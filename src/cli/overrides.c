@@ -153,7 +153,7 @@ static void write_value(struct buf *out, const char *value)
     }
     struct buf quoted = {0};
     buf_json_string(&quoted, value, strlen(value));
-    screen_text(out, xbuf_cstr(&quoted));
+    screen_text(out, buf_cstr(&quoted));
     buf_fini(&quoted);
 }
 

@@ -38,7 +38,7 @@ static void add_count(struct rankings_list *list, const char *key, int64_t count
             return;
         }
     }
-    list->rows = xcheck(array_reserve(list->rows, sizeof(*list->rows), list->n, &list->cap, 128));
+    list->rows = array_reserve(list->rows, sizeof(*list->rows), list->n, &list->cap, 128);
     list->rows[list->n++] = (struct rankings_row){.key = xstrdup(key), .count = count};
 }
 

@@ -45,7 +45,6 @@ static void end_line(struct summary *s)
 {
     size_t start = s->out->len;
     screen_text(s->out, buf_cstr(&s->line));
-    s->out->failed |= s->line.failed;
     buf_reset(&s->line);
     if (s->out->len - start > COLUMNS) {
         size_t end = s->out->len;

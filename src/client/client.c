@@ -631,7 +631,6 @@ int client_send(struct client *c, const struct buf *requests, struct err *e)
 {
     struct err cause = {.code = 0};
     c->wait = new_time_limit(c->options);
-    xbuf_check(requests);
     int rc;
     if (c->fd < 0)
         rc = err_set(&cause, ERR_IO, "connection lost");

@@ -1,8 +1,7 @@
 /* A recursive descent parser for RESP.
  *
  * The peer is untrusted, so every length is checked against a limit. A list grows as its elements arrive instead of
- * being allocated at the announced size. A bulk string or a list can still be large, so running out of memory for one
- * is an error and does not end the program. */
+ * being allocated at the announced size. */
 #include "client/reply.h"
 
 #include <stdlib.h>
@@ -149,9 +148,7 @@ static int read_bulk(struct reply_source *s, struct reply *out, uint64_t *budget
     if ((uint64_t)len > *budget)
         return err_set(e, ERR_LIMIT, "the reply is too large");
     *budget -= (uint64_t)len;
-    out->text = malloc((size_t)len + CRLF_LEN);
-    if (out->text == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    out->text = xmalloc((size_t)len + CRLF_LEN);
     out->type = REPLY_TEXT;
     out->len = (size_t)len;
     rc = read_bytes(s, out->text, out->len + CRLF_LEN, e);
@@ -179,10 +176,7 @@ static int read_list(struct reply_source *s, struct reply *out, unsigned depth, 
     size_t n_items = (size_t)(count * items_per_entry);
     out->type = REPLY_LIST;
     while (out->n < n_items) {
-        struct reply *grown = array_reserve(out->items, sizeof(*grown), out->n, &cap, MIN(n_items, FIRST_ITEMS_MAX));
-        if (grown == NULL)
-            return err_set_code(e, ERR_NOMEM);
-        out->items = grown;
+        out->items = array_reserve(out->items, sizeof(*out->items), out->n, &cap, MIN(n_items, FIRST_ITEMS_MAX));
         struct reply *item = &out->items[out->n++];
         *item = (struct reply){.type = REPLY_NULL};
         rc = read_value(s, item, depth + 1, budget, e);

@@ -37,7 +37,7 @@ struct reply_source {
 
 void reply_source_init(struct reply_source *s, int (*read)(void *arg, void *to, size_t cap, struct err *e), void *arg);
 /* Reads one reply, which may be a REPLY_ERROR; free it with reply_fini. Returns 0, ERR_IO on EOF or a read error,
- * ERR_FORMAT for invalid RESP, ERR_LIMIT or ERR_NOMEM. After an error, `out` is empty. */
+ * ERR_FORMAT for invalid RESP, or ERR_LIMIT. After an error, `out` is empty. */
 int reply_read(struct reply_source *s, struct reply *out, struct err *e) MUST_CHECK;
 /* Starts reading a long list incrementally: `out` becomes an empty list, and the caller reads its *n items with
  * reply_read. Any other reply is read completely, and *n is 0. */

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "model/access/access.h"
 #include "cluster/context.h"
 #include "cluster/etcd_members.h"
@@ -40,11 +41,11 @@ static void on_etcd_recovered(struct cluster_context *ctx)
 }
 
 /* Called when a node without a session has replied to a ping. Queues a write to etcd that restarts its grace period on
- * all nodes. Returns 0 or an error. */
-static int on_node_reached(void *arg, const struct node *n)
+ * all nodes. */
+static void on_node_reached(void *arg, const struct node *n)
 {
     struct cluster *c = arg;
-    return cluster_store_save_reached(c->store, n);
+    cluster_store_save_reached(c->store, n);
 }
 
 /* Implements cluster_store_failure_fn. Returns false if the shared health checks are not running. */
@@ -83,33 +84,16 @@ static int check_options(const struct cluster_options *o, struct err *e)
     return 0;
 }
 
-/* Creates the context, the membership and the store. Returns 0, or ERR_NOMEM, after which the caller must free `c`. */
-static int create_parts(struct cluster *c, const struct cluster_options *o, const struct cluster_deps *deps)
-{
-    if (context_init(&c->ctx, o, deps, on_etcd_recovered) != 0)
-        return ERR_NOMEM;
-    c->etcd_members.ctx = &c->ctx;
-    c->membership = membership_new(&c->ctx, on_node_reached, c);
-    if (c->membership == NULL)
-        return ERR_NOMEM;
-    c->store = cluster_store_new(&c->ctx, c->membership, on_saved_failure, c);
-    if (c->store == NULL)
-        return ERR_NOMEM;
-    return 0;
-}
-
 int cluster_new(const struct cluster_options *o, const struct cluster_deps *deps, struct cluster **out, struct err *e)
 {
     int rc = check_options(o, e);
     if (rc != 0)
         return rc;
-    struct cluster *c = calloc(1, sizeof(*c));
-    if (c == NULL)
-        return err_set_code(e, ERR_NOMEM);
-    if (create_parts(c, o, deps) != 0) {
-        cluster_free(c);
-        return err_set_code(e, ERR_NOMEM);
-    }
+    struct cluster *c = xcalloc(1, sizeof(*c));
+    context_init(&c->ctx, o, deps, on_etcd_recovered);
+    c->etcd_members.ctx = &c->ctx;
+    c->membership = membership_new(&c->ctx, on_node_reached, c);
+    c->store = cluster_store_new(&c->ctx, c->membership, on_saved_failure, c);
     *out = c;
     return 0;
 }
@@ -252,8 +236,6 @@ void cluster_run_checks(struct cluster *c, struct core *core, const struct loop_
             .ctx = &c->ctx, .membership = c->membership, .store = c->store, .core = core, .time = time};
         c->health = shared_health_new(&deps);
     }
-    if (c->health == NULL)
-        return; /* Out of memory: the next iteration tries again. */
     shared_health_confirm(c->health);
     if (session_status(c->membership)->has_left)
         return;

@@ -62,12 +62,12 @@ struct cluster_deps { /* All pointers are borrowed for the lifetime of the clust
     void (*slack_changed)(void *arg, uint32_t slack_ms);
     void *slack_arg;
     /* Optional callback for changes to the key-value state, which may include this node's own. A length of 0 means that
-     * the key was deleted. If the callback returns ERR_NOMEM, the change is delivered again. */
-    kv_visit_fn *kv_changed;
+     * the key was deleted. */
+    void (*kv_changed)(void *arg, const char *key, const void *value, size_t len);
     void *kv_arg;
 };
 
-/* Creates a node, which sends nothing until cluster_begin. Returns 0, ERR_NOMEM or ERR_BADARG (invalid option). */
+/* Creates a node, which sends nothing until cluster_begin. Returns 0 or ERR_BADARG (invalid option). */
 int cluster_new(const struct cluster_options *o, const struct cluster_deps *deps, struct cluster **out,
                 struct err *e) MUST_CHECK;
 /* Cancels the watch and frees the node. Call it after freeing the registry and before freeing the etcd client and the
@@ -108,14 +108,14 @@ bool cluster_is_stalled(const struct cluster *c, uint64_t boot_ms);
 /* Returns true if etcd is failing and the initial load has not begun. Only then may cluster_preload be called. */
 bool cluster_may_preload(const struct cluster *c);
 /* Queues an instance from a local snapshot for the registry. It lasts until the initial load, and is never written to
- * etcd. Returns 0, ERR_NOMEM or ERR_FORMAT. */
+ * etcd. Returns 0 or ERR_FORMAT. */
 int cluster_preload(struct cluster *c, const struct store_record *saved, uint64_t snapshot_revision) MUST_CHECK;
 /* Appends the lines "NAME ADDRESS TOKEN" and "ns_offer=OFFER" for each recent node, and then "feature_level=N", for a
  * local snapshot. The tokens are secret. */
 void cluster_save_nodes(const struct cluster *c, struct buf *out);
 uint64_t cluster_saved_nodes_version(const struct cluster *c); /* Grows with each new line, token or offer. */
 /* Assumes until the initial load that the nodes in such a text still run, so that this node can talk to them. Stops at
- * an invalid line, or if out of memory. */
+ * an invalid line. */
 void cluster_preload_nodes(struct cluster *c, const char *text);
 
 /* Returns true once the initial load from etcd is complete, so that queries can be answered. */
@@ -145,7 +145,7 @@ void cluster_leave(struct cluster *c, void (*done)(void *arg), void *arg);
 bool cluster_resign(struct cluster *c, etcd_txn_done *done, void *arg);
 
 /* Queues a write that marks the node as removed on purpose. For a running node, the mark takes effect when its session
- * ends. Returns 0, ERR_NOTFOUND, ERR_UNAVAILABLE or ERR_NOMEM. */
+ * ends. Returns 0, ERR_NOTFOUND or ERR_UNAVAILABLE. */
 int cluster_forget(struct cluster *c, const char *node, struct err *e) MUST_CHECK;
 
 /* Queues a write of this node's digest (platform/config/digest.h), unless etcd has it or is unusable. Call it

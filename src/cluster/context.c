@@ -8,6 +8,7 @@
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 
 #define LOG_INTERVAL_MS 10000
 #define RETRY_MIN_MS    50
@@ -22,20 +23,17 @@ static const char *copy_string(char **at, const char *from)
     return copy;
 }
 
-int context_init(struct cluster_context *ctx, const struct cluster_options *o, const struct cluster_deps *deps,
-                 void (*on_recovered)(struct cluster_context *ctx))
+void context_init(struct cluster_context *ctx, const struct cluster_options *o, const struct cluster_deps *deps,
+                  void (*on_recovered)(struct cluster_context *ctx))
 {
     *ctx = (struct cluster_context){.options = *o, .deps = *deps, .rng.state = o->seed, .on_recovered = on_recovered};
     ctx->staleness_ms = o->max_staleness_ms;
-    ctx->strings = malloc(strlen(o->prefix) + 1 + strlen(o->node) + 1 + strlen(o->address) + 1);
-    if (ctx->strings == NULL)
-        return ERR_NOMEM;
+    ctx->strings = xmalloc(strlen(o->prefix) + 1 + strlen(o->node) + 1 + strlen(o->address) + 1);
     char *at = ctx->strings;
     ctx->options.prefix = copy_string(&at, o->prefix);
     ctx->options.node = copy_string(&at, o->node);
     ctx->options.address = copy_string(&at, o->address);
     ctx->prefix_len = strlen(o->prefix);
-    return 0;
 }
 
 void context_fini(struct cluster_context *ctx)

@@ -32,9 +32,9 @@ struct cluster_context {
     void (*on_recovered)(struct cluster_context *ctx); /* Called when an etcd call succeeds after a failure. */
 };
 
-/* Copies the options and their strings. Returns 0 or ERR_NOMEM. */
-int context_init(struct cluster_context *ctx, const struct cluster_options *o, const struct cluster_deps *deps,
-                 void (*on_recovered)(struct cluster_context *ctx)) MUST_CHECK;
+/* Copies the options and their strings. */
+void context_init(struct cluster_context *ctx, const struct cluster_options *o, const struct cluster_deps *deps,
+                  void (*on_recovered)(struct cluster_context *ctx));
 void context_fini(struct cluster_context *ctx);
 
 /* Passes an event to the log callback, if there is one. */

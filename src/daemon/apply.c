@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/log.h"
+#include "base/xalloc.h"
 #include "daemon/ns_address.h"
 #include "daemon/server.h"
 #include "platform/etcd/options.h"
@@ -54,7 +55,7 @@ static bool add_resolver(void *arg, const struct config_network *network)
 }
 
 /* Applies the domains, zone files, regions and response options to the publisher. */
-static int apply_names(struct server *s, const struct inputs *in)
+static void apply_names(struct server *s, const struct inputs *in)
 {
     const struct config *c = in->config;
     struct ns_addresses ns;
@@ -95,15 +96,12 @@ static int apply_names(struct server *s, const struct inputs *in)
     };
     memcpy(o.failover, c->dns.policy.failover, sizeof(o.failover));
     registry_count_quiet_change(s->registry); /* Makes `rollcall export --watch` read the static records again. */
-    return publish_configure(s->publisher, &o, s->time->now_ms);
+    publish_configure(s->publisher, &o, s->time->now_ms);
 }
 
 void server_apply_networks(struct server *s)
 {
-    int rc = apply_names(s, s->inputs);
-    if (rc != 0)
-        log_event(LOG_LEVEL_WARN, "networks_unknown", "reason", err_string(rc), "impact",
-                  "ns.DOMAIN and [dns] client_subnet_from may have outdated addresses; reload to retry", NULL);
+    apply_names(s, s->inputs);
 }
 
 void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out)
@@ -123,20 +121,16 @@ static int apply_registry(struct server *s, const struct inputs *in)
     struct effects x;
     struct registry_options options;
     server_registry_options(s, c, &options);
-    struct service_section *sections = calloc(c->n_services + 1, sizeof(*sections)); /* Never 0 bytes. */
-    if (sections == NULL)
-        return ERR_NOMEM;
+    struct service_section *sections = xcalloc(c->n_services, sizeof(*sections));
     for (size_t i = 0; i < c->n_services; i++)
         sections[i] = (struct service_section){.name = c->services[i].name, .policy = c->services[i].policy};
     effects_init(&x);
     int rc = registry_configure(s->registry, &options, &c->dns.policy, sections, c->n_services, t->now_ms, &x);
     if (rc == 0) {
         core_effects(s->core, &x, t);
-        rc =
-            registry_reserve(s->registry, (const char *const *)in->names.reserved, in->names.n_reserved, t->now_ms, &x);
-    }
-    if (rc == 0)
+        registry_reserve(s->registry, (const char *const *)in->names.reserved, in->names.n_reserved, t->now_ms, &x);
         core_effects(s->core, &x, t);
+    }
     effects_fini(&x);
     free(sections);
     return rc;
@@ -154,10 +148,9 @@ int server_apply(struct server *s, const struct inputs *in, struct err *e)
     if (rc != 0)
         return rc;
     rc = apply_registry(s, in);
-    if (rc == 0)
-        rc = apply_names(s, in);
     if (rc != 0)
         return err_set_code(e, rc);
+    apply_names(s, in);
     log_set_level(in->config->server.log_level);
     log_set_format(in->config->server.log_format);
     return 0;

@@ -12,6 +12,7 @@
 
 #include "base/text/ascii.h"
 #include "base/text/number.h"
+#include "base/xalloc.h"
 #include "daemon/schema.h"
 
 struct row {
@@ -90,7 +91,7 @@ void options_help(FILE *to)
 }
 
 /* Adds an override. "section.key" is split at the last dot, so that the section may have a name ("service web").
- * `value` is borrowed. Returns 0, ERR_BADARG or ERR_NOMEM. */
+ * `value` is borrowed. Returns 0 or ERR_BADARG. */
 static int add_override(struct options *o, const char *key, size_t key_len, const char *value, struct err *e)
 {
     size_t n = o->source.n_overrides;
@@ -100,9 +101,7 @@ static int add_override(struct options *o, const char *key, size_t key_len, cons
     if (n == OPTIONS_OVERRIDES_MAX)
         return err_set(e, ERR_BADARG, "more than %d options on the command line; use a configuration file",
                        OPTIONS_OVERRIDES_MAX);
-    char *text = strndup(key, key_len);
-    if (text == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    char *text = xstrndup(key, key_len);
     text[dot - key] = '\0';
     o->names[n] = text;
     o->overrides[n] = (struct config_override){.section = text, .key = text + (dot - key) + 1, .value = value};
@@ -138,7 +137,7 @@ static int parse_number(size_t row, const char *text, const char *expected, int 
 }
 
 /* Records the command-line option rows[row], with its argument `arg`, in `o`. Shortcuts such as --dns become
- * configuration overrides. Returns 0, ERR_BADARG or ERR_NOMEM. */
+ * configuration overrides. Returns 0 or ERR_BADARG. */
 static int apply_option(struct options *o, size_t row, const char *arg, struct err *e)
 {
     const char *eq;

@@ -33,7 +33,7 @@ struct options {
     char *names[OPTIONS_OVERRIDES_MAX]; /* owned copies of the section and key names in `overrides` */
 };
 
-/* Parses the environment and `argv`. Returns 0, ERR_BADARG or ERR_NOMEM. Call options_fini in every case. */
+/* Parses the environment and `argv`. Returns 0 or ERR_BADARG. Call options_fini in every case. */
 int options_parse(int argc, char **argv, struct options *out, struct err *e) MUST_CHECK;
 void options_fini(struct options *o);
 /* Prints the --help text. */

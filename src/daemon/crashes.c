@@ -222,7 +222,8 @@ void crashes_note_change(struct server *s, const struct registry_change *change)
     if (change->kind != CHANGE_DEREGISTERED)
         return;
     struct crash_record *r = find_record(&s->crashes, change->service->folded);
-    if (r == NULL || !is_withheld(r) || r->is_deregistered || !owns_file(s))
+    bool awaits_deregistration = r != NULL && is_withheld(r) && !r->is_deregistered;
+    if (!awaits_deregistration || !owns_file(s))
         return;
     r->is_deregistered = true;
     save(&s->crashes);
@@ -238,12 +239,12 @@ void crashes_release_all(struct server *s)
 
 /* ── the life of the process ── */
 
-int crashes_start(struct server *s)
+void crashes_start(struct server *s)
 {
     struct crashes *c = &s->crashes;
     const char *directory = s->initial->config->server.state_dir;
     if (!server_has_state_dir(s))
-        return 0;
+        return;
     if (s->store_vtable->is_shared) /* Nodes may share the directory. */
         snprintf(c->path, sizeof(c->path), "%s/crashes-%s", directory, s->node.name);
     else
@@ -253,14 +254,12 @@ int crashes_start(struct server *s)
     for (const struct crash_record *r = c->records; r < c->records + c->n; r++) {
         if (!is_withheld(r))
             continue;
-        if (publish_withhold(s->publisher, r->service) != 0)
-            return ERR_NOMEM;
+        publish_withhold(s->publisher, r->service);
         log_event(LOG_LEVEL_ERROR, "service_withheld", "service", r->service, "reason",
                   "publishing it has crashed this server twice in a row", "remedy", REMEDY, NULL);
     }
     c->control_thread = pthread_self();
     watch_faults(s);
-    return 0;
 }
 
 void crashes_serve(struct server *s)

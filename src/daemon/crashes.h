@@ -30,8 +30,8 @@ struct crashes {
 };
 
 /* Withholds the services that the file blames, and starts to record crashes. Call it before the registry is filled.
- * Returns 0 or ERR_NOMEM; a file that is missing, damaged or unwritable is no error. */
-int crashes_start(struct server *s) MUST_CHECK;
+ * A file that is missing, damaged or unwritable is no error. */
+void crashes_start(struct server *s);
 void crashes_serve(struct server *s); /* Call it when the server is ready. */
 /* Notes a deregistration in a withheld service. The release follows later, outside the core. */
 void crashes_note_change(struct server *s, const struct registry_change *change);

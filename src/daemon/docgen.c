@@ -67,7 +67,7 @@ static const struct doc_block {
 /* Prints `text` to standard output. Returns an exit status: 0, or 1 after reporting an error. */
 static int write_text(struct buf *text)
 {
-    if (text->failed || fwrite(text->data, 1, text->len, stdout) != text->len || fflush(stdout) != 0) {
+    if (fwrite(text->data, 1, text->len, stdout) != text->len || fflush(stdout) != 0) {
         fprintf(stderr, "docgen: cannot write to standard output\n");
         return 1;
     }

@@ -14,6 +14,7 @@
 
 #include "base/hash.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "control/health/options.h"
 #include "control/notify/options.h"
 #include "daemon/server.h"
@@ -70,17 +71,13 @@ static bool has_script_user(const struct config *c)
 
 /* Sets [server] user to the default, so that a server started by root drops its privileges. Skipped with --dev, whose
  * files belong to the developer, and if a script has its own user, because only root can switch users. */
-static int set_default_user(struct config *c, bool is_dev, struct err *e)
+static void set_default_user(struct config *c, bool is_dev)
 {
     if (is_dev || has_script_user(c))
-        return 0;
+        return;
     const char *user = privileges_default_user();
-    if (user == NULL)
-        return 0;
-    c->server.user = strdup(user);
-    if (c->server.user == NULL)
-        return err_set_code(e, ERR_NOMEM);
-    return 0;
+    if (user != NULL)
+        c->server.user = xstrdup(user);
 }
 
 /* Appends advice to the message in `e` if that reports "Permission denied". Returns `rc` unchanged. */
@@ -113,7 +110,7 @@ static int load_all(const struct config_source *src, struct inputs *in, struct e
     if (in->config->server.user != NULL)
         rc = privileges_check_user(in->config->server.user, e);
     else
-        rc = set_default_user(in->config, src->is_dev, e);
+        set_default_user(in->config, src->is_dev);
     if (rc != 0)
         return rc;
     return check_scripts(in->config, e);
@@ -121,9 +118,7 @@ static int load_all(const struct config_source *src, struct inputs *in, struct e
 
 int inputs_load(const struct config_source *src, struct inputs **out, struct err *e)
 {
-    struct inputs *in = calloc(1, sizeof(*in));
-    if (in == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct inputs *in = xcalloc(1, sizeof(*in));
     int rc = load_all(src, in, e);
     if (rc != 0) {
         inputs_free(in);

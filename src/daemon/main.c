@@ -10,6 +10,7 @@
 
 #include "base/log.h"
 #include "base/text/ascii.h"
+#include "base/xalloc.h"
 #include "control/servicefile/io/module.h"
 #include "daemon/args.h"
 #include "daemon/inputs.h"
@@ -66,6 +67,13 @@ static void finish_log(void)
             return;
         usleep(LOG_RETRY_MS * 1000);
     }
+}
+
+static void log_out_of_memory(void)
+{
+    log_event(LOG_LEVEL_ERROR, "out_of_memory", "reason", "an allocation failed, so the server exits", "fix",
+              "give it more memory, or raise its limit", NULL);
+    finish_log();
 }
 
 /* Runs the server from start to exit, and returns the exit status. Takes ownership of `in` and `copy`. `is_init`
@@ -161,10 +169,9 @@ static int show_config(struct options *o)
         return report_failure(&e);
     config_write_settings(c, &text);
     fputs(buf_cstr(&text), stdout);
-    int status = text.failed ? EXIT_FAILURE : EXIT_SUCCESS;
     buf_fini(&text);
     config_free(c);
-    return status;
+    return EXIT_SUCCESS;
 }
 
 /* Loads the files with the shared settings in `copy`, which may be NULL. If the local files no longer suit them, the
@@ -215,6 +222,7 @@ static int test_or_run(struct options *o)
     if (o->action == OPTIONS_REPAIR)
         return repair_store(in);
     open_log(in->config);
+    xalloc_set_report(log_out_of_memory);
     inputs_log_ignored(in, NULL);
     return run(o, in, copy, is_init);
 }
@@ -225,6 +233,7 @@ int main(int argc, char **argv)
     struct err e;
     int status = EXIT_SUCCESS;
     log_open_stderr();
+    ev_set_allocator(xalloc_for_libev);
     if (options_parse(argc, argv, &o, &e) != 0) {
         report_failure(&e);
         options_fini(&o);

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "base/xalloc.h"
 #include "daemon/server.h"
 
 /* Returns the settings for the module at index `i` of module_table. */
@@ -34,16 +35,13 @@ void modules_unload(struct module_files *files)
     }
 }
 
-int modules_init(struct modules *m, const struct config *c)
+void modules_init(struct modules *m, const struct config *c)
 {
     for (size_t i = 0; i < n_modules; i++) {
         const struct module *module = module_table[i].module;
         m->is_enabled[i] = module->is_enabled == NULL || module->is_enabled(c);
-        m->state[i] = calloc(1, module->size);
-        if (m->state[i] == NULL)
-            return ERR_NOMEM;
+        m->state[i] = xcalloc(1, module->size);
     }
-    return 0;
 }
 
 int modules_start(struct server *s, enum module_stage stage, struct err *e)

@@ -43,7 +43,7 @@ struct modules { /* initially zero */
 int modules_load(struct config *c, struct module_files *files, struct err *e) MUST_CHECK;
 /* Frees what modules_load has read, also after a failure. */
 void modules_unload(struct module_files *files);
-int modules_init(struct modules *m, const struct config *c) MUST_CHECK; /* allocates the state of each module */
+void modules_init(struct modules *m, const struct config *c); /* allocates the state of each module */
 /* Starts the enabled modules of one stage. One that fails also counts as running, so that modules_stop cleans it up. */
 int modules_start(struct server *s, enum module_stage stage, struct err *e) MUST_CHECK;
 /* Lets each running module reject the files of a reload before anything changes. */

@@ -1,7 +1,7 @@
 /* Reloads the configuration, on SIGHUP or at the request of `rollcalld --reload`.
  *
  * A reload reads all files before it changes anything, so an invalid file only produces a log message. Applying the
- * configuration can still fail on memory allocation or on a script's user; the old one is then reapplied as a rollback.
+ * configuration can still fail in a library or on a script's user; the old one is then reapplied as a rollback.
  * Changed options that need a restart are logged and keep their old values. */
 #include "config.h" /* _GNU_SOURCE */
 

@@ -16,6 +16,7 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "control/core/io/log.h"
 #include "control/core/io/probes.h"
 #include "model/registry/registry.h"
@@ -224,7 +225,7 @@ static unsigned count_workers(const struct config *c)
 }
 
 /* Sets the server's name: [server] id, or else the host name. */
-static int set_id(struct server *s)
+static void set_id(struct server *s)
 {
     char host[HOST_NAME_MAX_LEN] = "";
     const char *id = s->inputs->config->server.id;
@@ -233,11 +234,8 @@ static int set_id(struct server *s)
             host[0] = '\0';
         id = host;
     }
-    s->id = strdup(id);
-    if (s->id == NULL)
-        return ERR_NOMEM;
+    s->id = xstrdup(id);
     s->node.name = s->id; /* A cluster node replaces it with its node name. */
-    return 0;
 }
 
 /* Returns the revision that the registry continues from, which must not be lower than one that clients have seen. It is
@@ -266,43 +264,34 @@ static bool may_write(void *arg, const struct registrant *registrant, const char
     return access_may_still_write(s->tokens.current, registrant, service);
 }
 
-/* Creates the components that do no I/O. server_free frees them, also after a failure. */
-static int make_core_parts(struct server *s, uint64_t revision)
+/* Creates the components that do no I/O. */
+static void make_core_parts(struct server *s, uint64_t revision)
 {
     const struct config *c = s->inputs->config;
     uint64_t now_ms = s->time->now_ms;
     struct registry_options options;
     server_registry_options(s, c, &options);
-    int rc = answer_db_new(s->n_workers + 1, random_u64(), &s->answer_db); /* The last reader is the control thread. */
-    if (rc == 0)
-        rc = registry_new(&options, &c->dns.policy, revision, random_u64(), now_ms, &s->registry);
-    if (rc != 0)
-        return rc;
+    s->answer_db = answer_db_new(s->n_workers + 1, random_u64()); /* The last reader is the control thread. */
+    s->registry = registry_new(&options, &c->dns.policy, revision, random_u64(), now_ms);
     registry_set_quotas(s->registry, lookup_quota, s);
     registry_set_rights(s->registry, may_write, s);
     registry_set_host(s->registry, s->id, NULL, now_ms);
-    rc = publisher_new(s->answer_db, s->registry, &s->publisher);
-    if (rc == 0)
-        rc = health_new(s->limits.max_probes, random_u64(), now_ms, &s->health);
-    if (rc == 0)
-        rc = host_instances_new(s->host_cache, s->publisher, s->registry, random_u64(), &s->host_instances);
-    if (rc == 0)
-        rc = changelog_new(c->registry.history, revision, &s->changelog);
-    return rc;
+    s->publisher = publisher_new(s->answer_db, s->registry);
+    s->health = health_new(s->limits.max_probes, random_u64(), now_ms);
+    s->host_instances = host_instances_new(s->host_cache, s->publisher, s->registry, random_u64());
+    s->changelog = changelog_new(c->registry.history, revision);
 }
 
 /* Creates the core and its components on the open store. The registry keeps its ID in an upgrade, and otherwise gets a
  * random one. */
-static int make_core(struct server *s)
+static void make_core(struct server *s)
 {
     if (s->upgrade_in.fd >= 0)
         s->registry_id = s->upgrade_in.registry_id;
     else
         s->registry_id = random_u64();
     uint64_t revision = first_revision(s);
-    int rc = make_core_parts(s, revision);
-    if (rc != 0)
-        return rc;
+    make_core_parts(s, revision);
     struct core_deps deps = {
         .registry = s->registry,
         .publisher = s->publisher,
@@ -321,7 +310,7 @@ static int make_core(struct server *s)
                                        .change = on_change,
                                        .setting = on_setting,
                                        .is_stalled = s->store_vtable->is_shared ? has_stalled : NULL};
-    return core_new(&deps, &callbacks, &s->core);
+    s->core = core_new(&deps, &callbacks);
 }
 
 int server_start_workers(struct server *s, struct err *e)
@@ -378,18 +367,14 @@ static int make_loop(struct server *s)
     s->loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);
     if (s->loop == NULL)
         return ERR_NOMEM;
-    int rc = main_loop_new(s->loop, &callbacks, &s->main_loop);
-    if (rc != 0)
-        return rc;
+    s->main_loop = main_loop_new(s->loop, &callbacks);
     s->time = main_loop_time(s->main_loop);
     return 0;
 }
 
 static int make_resolver(struct server *s)
 {
-    int rc = host_cache_new(random_u64(), clock_mono_ms(), &s->host_cache);
-    if (rc != 0)
-        return rc;
+    s->host_cache = host_cache_new(random_u64(), clock_mono_ms());
     return resolver_new(s->loop, s->host_cache, &s->resolver);
 }
 
@@ -414,9 +399,8 @@ static int start_privileged(struct server *s, bool replaces, struct err *e)
     int rc = server_open_sockets(s, replaces, e);
     if (rc != 0)
         return rc;
-    rc = server_store_select(s);
-    if (rc == 0)
-        rc = check_node_port(s, e);
+    server_store_select(s);
+    rc = check_node_port(s, e);
     if (rc != 0)
         return rc;
     return server_confine(s, e);
@@ -440,12 +424,9 @@ static int start_store(struct server *s, struct err *e)
 /* Creates the core with an empty registry, starts the modules that must see all its changes, and configures them. */
 static int start_core(struct server *s, struct err *e)
 {
-    int rc = make_core(s);
-    if (rc == 0)
-        rc = crashes_start(s);
-    if (rc != 0)
-        return rc;
-    rc = modules_start(s, MODULE_STAGE_CORE, e);
+    make_core(s);
+    crashes_start(s);
+    int rc = modules_start(s, MODULE_STAGE_CORE, e);
     if (rc != 0)
         return rc;
     server_connect_cluster(s);
@@ -459,9 +440,7 @@ static int restore_registry(struct server *s, struct err *e)
     int rc = server_store_load(s, e);
     if (rc != 0)
         return rc;
-    rc = server_tokens_start(s);
-    if (rc != 0)
-        return rc;
+    server_tokens_start(s);
     rc = modules_start(s, MODULE_STAGE_RESTORED, e);
     if (rc != 0)
         return rc;
@@ -477,13 +456,11 @@ static int restore_registry(struct server *s, struct err *e)
 /* Starts everything but the workers. */
 static int start_components(struct server *s, struct err *e)
 {
-    int rc = modules_init(&s->modules, s->inputs->config);
-    if (rc == 0)
-        rc = make_loop(s);
+    modules_init(&s->modules, s->inputs->config);
+    set_id(s);
+    int rc = make_loop(s);
     if (rc == 0)
         rc = make_resolver(s);
-    if (rc == 0)
-        rc = set_id(s);
     if (rc == 0)
         rc = start_store(s, e);
     if (rc == 0)
@@ -564,7 +541,7 @@ static void write_ready_fd(const struct server *s, int fd)
     json_uint(&j, "pid", (uint64_t)getpid());
     json_close(&j, '}');
     buf_putc(&text, '\n');
-    if (text.failed || write(fd, text.data, text.len) != (ssize_t)text.len)
+    if (write(fd, text.data, text.len) != (ssize_t)text.len)
         log_event(LOG_LEVEL_WARN, "ready_fd_failed", "reason", strerror(errno), NULL);
     buf_fini(&text);
     close(fd);

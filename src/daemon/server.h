@@ -143,10 +143,9 @@ int server_reload_request(pid_t pid, struct err *e) MUST_CHECK;
 
 /* ── tokens.c ── */
 
-/* Builds the first token set, once a local store has been loaded. Returns 0 or ERR_NOMEM. */
-int server_tokens_start(struct server *s) MUST_CHECK;
-/* If tokens.is_outdated is set, builds the token set again and passes it to the modules. If memory runs out, the next
- * call tries again. */
+/* Builds the first token set, once a local store has been loaded. */
+void server_tokens_start(struct server *s);
+/* If tokens.is_outdated is set, builds the token set again and passes it to the modules. */
 void server_tokens_update(struct server *s);
 
 /* ── limits.c ── */
@@ -159,7 +158,7 @@ void server_fit_limits(struct server *s, const struct config *c);
 
 /* Applies the options that can fail, at startup and on reload. */
 int server_apply(struct server *s, const struct inputs *in, struct err *e) MUST_CHECK;
-/* Applies again what depends on the host's networks or the cluster's nodes. Logs a failure. */
+/* Applies again what depends on the host's networks or the cluster's nodes. */
 void server_apply_networks(struct server *s);
 /* Derives the registry's options from `c` and the store type. `out` points into `c`. */
 void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out);
@@ -177,7 +176,7 @@ bool server_has_state_dir(const struct server *s);
 int server_store_check(const struct config *c, struct err *e) MUST_CHECK; /* for -t: checks write access */
 /* For --repair: switches to the server's user, repairs the SQLite file and prints the outcome. */
 int server_store_salvage(const struct config *c, struct err *e) MUST_CHECK;
-int server_store_select(struct server *s) MUST_CHECK; /* selects the store and creates directories, still as root */
+void server_store_select(struct server *s); /* selects the store and creates directories, still as root */
 /* Opens the store. In an upgrade, first blocks until the old process has released the registry. A shared store (etcd)
  * is not opened here, because the cluster module does that. */
 int server_store_open(struct server *s, struct err *e) MUST_CHECK;
@@ -211,8 +210,7 @@ void server_store_repair(struct server *s); /* rewrites a store that a failed ne
 /* Returns a memfd with the remaining lease times for the new process, or NULL on failure. It is empty in a cluster. The
  * caller closes it. */
 FILE *server_leases_write(const struct server *s);
-/* Shortens the leases to the remaining times that the old process has written to `fd`, and closes `fd`. Stops at the
- * first error. */
+/* Shortens the leases to the remaining times that the old process has written to `fd`, and closes `fd`. */
 void server_leases_read(struct server *s, int fd);
 /* Returns a memfd with the resolver cache for the new process, or NULL on failure. The caller closes it. */
 FILE *server_hosts_write(const struct server *s);

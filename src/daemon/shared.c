@@ -11,6 +11,7 @@
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "control/notify/io/module.h"
 #include "daemon/server.h"
 
@@ -18,41 +19,55 @@
  * fail, here or in a backup. */
 static bool is_usable(const struct ini_section *s)
 {
+    return s->section != &service_section || service_name_check(s->name, NULL) == 0;
+}
+
+/* Removes the unusable sections from t->ini, and notes the reasons in t->ignored. */
+static void drop_unusable(struct shared_text *t)
+{
     struct err e;
-    if (s->section != &service_section || service_name_check(s->name, &e) == 0)
-        return true;
-    log_event(LOG_LEVEL_WARN, "shared_section_ignored", "reason", e.text, "remedy",
-              "apply the shared settings again, which removes the section from the store", NULL);
-    return false;
+    for (const struct ini_section *s = t->ini->first; s != NULL; s = s->next)
+        if (s->section == &service_section && service_name_check(s->name, &e) != 0)
+            buf_append(&t->ignored, e.text, strlen(e.text) + 1);
+    ini_keep_sections(t->ini, is_usable);
 }
 
 int shared_text_new(const struct config_schema *schema, const struct registry_setting *setting,
                     struct shared_text **out, struct err *e)
 {
-    struct shared_text *t = calloc(1, sizeof(*t) + setting->len + 1);
-    if (t == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct shared_text *t = xcalloc(1, sizeof(*t) + setting->len + 1);
     memcpy(t->text, setting->value, setting->len);
     const struct config_layer layer = {.label = SHARED_LABEL, .text = t->text, .len = setting->len};
     int rc = shared_config_decode(setting, &t->version, e);
     if (rc == 0)
         rc = shared_read(schema, &layer, &t->ini, e);
-    if (rc == 0 && shared_read_authors(t->ini, t->text) != 0)
-        rc = err_set_code(e, ERR_NOMEM);
     if (rc != 0) {
         shared_text_free(t);
         return rc;
     }
-    ini_keep_sections(t->ini, is_usable);
+    shared_read_authors(t->ini, t->text);
+    drop_unusable(t);
     *out = t;
     return 0;
 }
 
 void shared_text_free(struct shared_text *t)
 {
-    if (t != NULL)
-        shared_free(t->ini);
+    if (t == NULL)
+        return;
+    shared_free(t->ini);
+    buf_fini(&t->ignored);
     free(t);
+}
+
+void shared_text_log_ignored(const struct shared_text *t)
+{
+    for (size_t at = 0; at < t->ignored.len;) {
+        const char *reason = (const char *)t->ignored.data + at;
+        log_event(LOG_LEVEL_WARN, "shared_section_ignored", "reason", reason, "remedy",
+                  "apply the shared settings again, which removes the section from the store", NULL);
+        at += strlen(reason) + 1;
+    }
 }
 
 static bool is_access(const struct ini_section *s)
@@ -152,6 +167,7 @@ static int apply_published(struct server *s, struct shared_version *version, str
     if (version->time_us < applied_version(&s->shared).time_us)
         log_event(LOG_LEVEL_WARN, "shared_settings_rolled_back", "version", LOG_NUM(version->number), "impact",
                   "the store has older settings than this node had; review `rollcall config show`", NULL);
+    shared_text_log_ignored(next);
     shared_text_free(s->shared.applied);
     s->shared.applied = next;
     shared_copy_save(s->initial->config, next);
@@ -315,9 +331,6 @@ static int format_proposal(struct server *s, const struct proposal *p, struct er
                                             .time_us = MAX(s->time->wall_us, p->version.time_us + 1)};
         write_stored_form(p->ini, next, out);
     }
-    buf_cstr(out);
-    if (out->failed)
-        return err_set_code(e, ERR_NOMEM);
     if (out->len > SETTING_VALUE_MAX)
         return err_set(e, ERR_LIMIT, "the shared settings are too large: %zu bytes without comments, at most %d",
                        out->len, SETTING_VALUE_MAX);
@@ -341,8 +354,8 @@ static int propose(struct server *s, const struct shared_request *q, struct prop
         rc = err_set(e, ERR_BADARG, "%s has no settings; use --force to remove all shared settings", q->layer.label);
     if (rc == 0)
         rc = shared_keep_secrets(p->ini, ini_of(p->published), e);
-    if (rc == 0 && shared_set_authors(p->ini, ini_of(p->published), q->token) != 0)
-        rc = err_set_code(e, ERR_NOMEM);
+    if (rc == 0)
+        shared_set_authors(p->ini, ini_of(p->published), q->token);
     if (rc == 0)
         rc = check_rights_syntax(p->ini, e);
     if (rc == 0)
@@ -400,20 +413,16 @@ static int show(void *arg, bool has_secrets, struct writer *w, struct err *e)
     int rc = read_published(s, &published, &version, e);
     if (rc == ERR_NOMEM || (rc != 0 && has_secrets))
         return rc;
-    rc = 0; /* A text that this build cannot read cannot be redacted either. The reply has only the reason. */
+    /* A text that this build cannot read cannot be redacted either. The reply then has only the reason. */
     struct buf text = {0};
     if (published != NULL) {
         buf_printf(&text, SHARED_CONFIG_HEADER "%" PRIu64 "\n", version.number);
         shared_write(published->ini, has_secrets ? SHARED_FORM_SECRETS : SHARED_FORM_REDACTED, &text);
     }
-    const char *contents = buf_cstr(&text);
-    if (text.failed)
-        rc = err_set_code(e, ERR_NOMEM);
-    else
-        write_state(s, version.number, contents, w);
+    write_state(s, version.number, buf_cstr(&text), w);
     buf_fini(&text);
     shared_text_free(published);
-    return rc;
+    return 0;
 }
 
 void server_shared_init(struct server *s, struct shared_text *copy)

@@ -17,13 +17,16 @@ struct shared_text {
     struct shared_version version;
     bool is_partial; /* `ini` has only [access]. */
     struct ini_file *ini;
-    char text[]; /* as in the store, with a NUL */
+    struct buf ignored; /* For each section that `ini` omits as unusable: the reason, with a NUL. */
+    char text[];        /* as in the store, with a NUL */
 };
 
-/* Reads the stored form. Returns 0, ERR_NOMEM, ERR_FORMAT, or the error of shared_read. */
+/* Reads the stored form. Returns 0, ERR_FORMAT, or the error of shared_read. */
 int shared_text_new(const struct config_schema *schema, const struct registry_setting *setting,
                     struct shared_text **out, struct err *e) MUST_CHECK;
 void shared_text_free(struct shared_text *t); /* accepts NULL */
+/* Warns about each section that shared_text_new has left out. Call it when the settings take effect. */
+void shared_text_log_ignored(const struct shared_text *t);
 /* Reduces the settings to [access], for a process that cannot start with all of them. */
 void shared_text_keep_access(struct shared_text *t);
 

@@ -14,6 +14,7 @@
 
 #include "base/io/file.h"
 #include "base/log.h"
+#include "base/xalloc.h"
 #include "platform/config/io/file.h"
 #include "daemon/shared.h"
 #include "platform/etcd/options.h"
@@ -36,9 +37,7 @@ static struct shared_text *copy_read(const struct config *c)
     char path[PATH_MAX];
     struct shared_text *copy = NULL;
     struct err e;
-    char *text = malloc(SETTING_VALUE_MAX + 1);
-    if (text == NULL)
-        return NULL;
+    char *text = xmalloc(SETTING_VALUE_MAX + 1);
     copy_path(c, path);
     /* Root reads it from a directory of the server's user, so it must not follow a link or wait for a pipe. */
     ssize_t len = file_read_start(path, O_NOFOLLOW | O_NONBLOCK, text, SETTING_VALUE_MAX + 1);
@@ -60,8 +59,10 @@ struct shared_text *shared_copy_load(struct config_source *src)
         return NULL; /* The caller's own attempt reports the error. */
     struct shared_text *copy = copy_read(c);
     src->may_lack_regions = config_is_cluster(c);
-    if (copy != NULL)
+    if (copy != NULL) {
+        shared_text_log_ignored(copy);
         src->shared = copy->ini;
+    }
     config_free(c);
     return copy;
 }

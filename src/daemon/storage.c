@@ -19,6 +19,7 @@
 #include "base/io/clock.h"
 #include "base/list.h"
 #include "base/log.h"
+#include "base/xalloc.h"
 #include "control/store/io/sqlite.h"
 #include "control/store/io/sqlite_open.h"
 #include "control/store/io/sqlite_repair.h"
@@ -29,15 +30,12 @@
 
 #define TEMP_DIR_TEMPLATE "/tmp/rollcalld-XXXXXX"
 
-/* Returns the allocated path of the store file, by default in the state directory, or NULL if out of memory. */
+/* Returns the allocated path of the store file, by default in the state directory. */
 static char *store_path(const struct config *c)
 {
-    char *path;
     if (store_config(c)->path != NULL)
-        return strdup(store_config(c)->path);
-    if (asprintf(&path, "%s/registry.db", c->server.state_dir) < 0)
-        return NULL;
-    return path;
+        return xstrdup(store_config(c)->path);
+    return xasprintf("%s/registry.db", c->server.state_dir);
 }
 
 /* Returns true, with errno set, if `path` exists or cannot be reached, and access(2) denies `mode`. */
@@ -56,8 +54,6 @@ int server_store_check(const struct config *c, struct err *e)
     if (store_config(c)->type != STORE_TYPE_SQLITE)
         return 0;
     char *path = store_path(c);
-    if (path == NULL)
-        return 0;
     const char *denied = NULL;
     if (is_denied(path, R_OK | W_OK)) {
         denied = path;
@@ -83,8 +79,6 @@ int server_store_salvage(const struct config *c, struct err *e)
             return rc;
     }
     char *path = store_path(c);
-    if (path == NULL)
-        return err_set_code(e, ERR_NOMEM);
     bool was_damaged = false;
     int rc = sqlite_database_repair(path, &was_damaged, e);
     if (rc == 0 && was_damaged)
@@ -98,7 +92,7 @@ int server_store_salvage(const struct config *c, struct err *e)
     return rc;
 }
 
-int server_store_select(struct server *s)
+void server_store_select(struct server *s)
 {
     const struct config *c = s->inputs->config;
     char state_dir[PATH_MAX];
@@ -107,14 +101,11 @@ int server_store_select(struct server *s)
         parent_dir_create(state_dir, c->server.user);
     s->store_vtable = server_shared_store(c);
     if (s->store_vtable != NULL)
-        return 0;
+        return;
     s->store_vtable = store_config(c)->type == STORE_TYPE_SQLITE ? &store_sqlite : &store_memory;
     s->store_path = store_path(c);
-    if (s->store_path == NULL)
-        return ERR_NOMEM;
     if (s->store_vtable->is_durable)
         parent_dir_create(s->store_path, c->server.user);
-    return 0;
 }
 
 int server_store_open(struct server *s, struct err *e)
@@ -163,21 +154,18 @@ struct saved_health_entry {
     char names[];
 };
 
-/* Keeps a copy of a stored health state until server_restore_health applies it. Returns 0 or ERR_NOMEM. */
-static int push_saved_health(struct server *s, const struct store_record *rec)
+/* Keeps a copy of a stored health state until server_restore_health applies it. */
+static void push_saved_health(struct server *s, const struct store_record *rec)
 {
     size_t service_size = strlen(rec->service) + 1;
     size_t id_size = strlen(rec->id) + 1;
     size_t tags_size = strlen(rec->check_tags) + 1;
-    struct saved_health_entry *entry = malloc(sizeof(*entry) + service_size + id_size + tags_size);
-    if (entry == NULL)
-        return ERR_NOMEM;
+    struct saved_health_entry *entry = xmalloc(sizeof(*entry) + service_size + id_size + tags_size);
     entry->record = *rec;
     entry->record.service = memcpy(entry->names, rec->service, service_size);
     entry->record.id = memcpy(entry->names + service_size, rec->id, id_size);
     entry->record.check_tags = memcpy(entry->names + service_size + id_size, rec->check_tags, tags_size);
     list_push(&s->saved_health, &entry->link);
-    return 0;
 }
 
 /* Removes the first entry from the list, which must not be empty. The caller frees it. */
@@ -212,12 +200,11 @@ void server_store_free(struct server *s)
 }
 
 /* The drain was never acknowledged or in effect. To apply it now could take a working host out of DNS. */
-static int discard_drain(struct server *s, const struct registry_setting *drain)
+static void discard_drain(struct server *s, const struct registry_setting *drain)
 {
     log_event(LOG_LEVEL_WARN, "drain_discarded", "key", drain->key, "reason",
               "an earlier release crashed while it stored this drain; drain the host again if necessary", NULL);
     core_delete_unloaded_setting(s->core, drain);
-    return 0;
 }
 
 struct restore_ctx {
@@ -230,10 +217,14 @@ struct restore_ctx {
 static int restore_one(const struct store_record *rec, void *arg)
 {
     struct restore_ctx *r = arg;
-    if (rec->is_saved_health)
-        return push_saved_health(r->server, rec);
-    if (rec->setting != NULL && override_is_malformed_drain(rec->setting))
-        return discard_drain(r->server, rec->setting);
+    if (rec->is_saved_health) {
+        push_saved_health(r->server, rec);
+        return 0;
+    }
+    if (rec->setting != NULL && override_is_malformed_drain(rec->setting)) {
+        discard_drain(r->server, rec->setting);
+        return 0;
+    }
     if (rec->setting != NULL)
         return core_restore(r->server->core, rec, r->server->time);
     if (rec->spec != NULL)
@@ -347,11 +338,7 @@ int server_store_save(struct server *s, char **path, struct err *e)
     *path = NULL;
     if (mkdtemp(dir) == NULL)
         return err_set(e, ERR_IO, "%s: %s", dir, strerror(errno));
-    if (asprintf(path, "%s/registry.db", dir) < 0) {
-        *path = NULL;
-        (void)rmdir(dir);
-        return err_set_code(e, ERR_NOMEM);
-    }
+    *path = xasprintf("%s/registry.db", dir);
     int rc = store_sqlite.open(*path, main_loop_wake, s->main_loop, &store, e);
     if (rc == 0) {
         rc = server_store_copy_kv(s->store, store, e);

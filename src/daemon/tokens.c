@@ -79,19 +79,18 @@ static void close_if_stored(struct server *s)
     s->tokens.needs_marker = server_has_state_dir(s);
 }
 
-/* Builds the token set, which is NULL for an open server. Returns 0 or ERR_NOMEM. */
-static int build(const struct server *s, struct access_tokens **out)
+/* Builds the token set, which is NULL for an open server. */
+static struct access_tokens *build(const struct server *s)
 {
     const struct inputs *in = s->inputs;
-    *out = NULL;
     if (s->tokens.has_had_stored || in->config->access.is_closed || in->tokens != NULL)
-        return access_tokens_merge(in->tokens, s->registry, FALLBACK_NOTHING, out);
+        return access_tokens_merge(in->tokens, s->registry, FALLBACK_NOTHING);
     if (s->node.role->is_joining)
-        return access_tokens_merge(NULL, s->registry, FALLBACK_STATUS, out);
-    return 0;
+        return access_tokens_merge(NULL, s->registry, FALLBACK_STATUS);
+    return NULL;
 }
 
-int server_tokens_start(struct server *s)
+void server_tokens_start(struct server *s)
 {
     const struct group *group = getgrnam(OPERATOR_GROUP); /* This may block, so it is not repeated. */
     if (group != NULL)
@@ -99,7 +98,6 @@ int server_tokens_start(struct server *s)
     s->tokens.has_had_stored = has_marker(s);
     s->tokens.is_outdated = true;
     server_tokens_update(s);
-    return s->tokens.is_outdated ? ERR_NOMEM : 0;
 }
 
 /* Tells the operator if no client can authenticate. */
@@ -118,12 +116,12 @@ static void warn_if_no_token(struct server *s)
 void server_tokens_update(struct server *s)
 {
     struct server_tokens *t = &s->tokens;
-    struct access_tokens *next;
     if (t->is_outdated)
         close_if_stored(s);
     save_marker(s);
-    if (!t->is_outdated || build(s, &next) != 0)
+    if (!t->is_outdated)
         return;
+    struct access_tokens *next = build(s);
     struct access_tokens *previous = t->current;
     t->current = next;
     t->is_outdated = false;

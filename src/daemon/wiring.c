@@ -103,7 +103,8 @@ static int start_notify(struct server *s, void *self, const struct module_settin
         .nodes = s->node.nodes,
     };
     s->alerting = self;
-    return notify_module_start(self, &deps, settings, e);
+    notify_module_start(self, &deps);
+    return 0;
 }
 
 static int start_querylog(struct server *s, void *self, const struct module_settings *settings, struct err *e)
@@ -142,7 +143,8 @@ static int start_protocol(struct server *s, void *self, const struct module_sett
         .node_ip = s->node.ip,
     };
     s->protocol = self;
-    return protocol_module_start(self, &deps, settings, e);
+    protocol_module_start(self, &deps, settings);
+    return 0;
 }
 
 static int start_regions(struct server *s, void *self, const struct module_settings *settings, struct err *e)
@@ -151,7 +153,8 @@ static int start_regions(struct server *s, void *self, const struct module_setti
         .registry = s->registry,
         .publisher = s->publisher,
     };
-    return regions_module_start(self, &deps, settings, e);
+    regions_module_start(self, &deps, settings);
+    return 0;
 }
 
 static int start_servicefile(struct server *s, void *self, const struct module_settings *settings, struct err *e)
@@ -165,7 +168,8 @@ static int start_servicefile(struct server *s, void *self, const struct module_s
         .host_name = s->node.name,
         .default_address = s->network->address.text,
     };
-    return servicefile_module_start(self, &deps, settings, e);
+    servicefile_module_start(self, &deps, settings);
+    return 0;
 }
 
 static int start_consul(struct server *s, void *self, const struct module_settings *settings, struct err *e)
@@ -197,7 +201,8 @@ static int start_forward(struct server *s, void *self, const struct module_setti
         .n_workers = s->n_workers,
     };
     s->forwarding = self;
-    return forward_module_start(self, &deps, settings, e);
+    forward_module_start(self, &deps, settings);
+    return 0;
 }
 
 static int start_nameserver(struct server *s, void *self, const struct module_settings *settings, struct err *e)

@@ -8,6 +8,7 @@
 
 #include "base/array.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "dns/header.h"
 #include "dns/name.h"
 #include "dns/records.h"
@@ -17,14 +18,14 @@ uint16_t message_type(const char *name)
     return (uint16_t)ldns_get_rr_type_by_name(name);
 }
 
-/* Appends and frees a string that ldns allocated. NULL means that ldns ran out of memory. */
-static void put(struct buf *out, char *text)
+/* Appends and frees a string that ldns has formatted. Returns false for NULL, which means that ldns has failed. */
+static bool put(struct buf *out, char *text)
 {
     if (text == NULL)
-        out->failed = true;
-    else
-        buf_puts(out, text);
+        return false;
+    buf_puts(out, text);
     free(text);
+    return true;
 }
 
 static void put_hex(struct buf *out, const uint8_t *bytes, size_t len)
@@ -52,32 +53,35 @@ static void write_header(const ldns_pkt *p, const char *rcode, struct buf *out)
                ldns_pkt_arcount(p) + ldns_pkt_edns(p)); /* ldns does not count the OPT record. */
 }
 
-/* Appends a record as one line. WKS is written in hex (RFC 3597), because ldns reads /etc/services for each port. */
-static void write_record(const ldns_rr *rr, struct buf *out)
+/* Appends a record as one line. WKS is written in hex (RFC 3597), because ldns reads /etc/services for each port.
+ * Returns false if ldns fails. */
+static bool write_record(const ldns_rr *rr, struct buf *out)
 {
-    if (ldns_rr_get_type(rr) != LDNS_RR_TYPE_WKS || ldns_rr_is_question(rr)) {
-        put(out, ldns_rr2str(rr));
-        return;
-    }
-    put(out, ldns_rdf2str(ldns_rr_owner(rr)));
+    if (ldns_rr_get_type(rr) != LDNS_RR_TYPE_WKS || ldns_rr_is_question(rr))
+        return put(out, ldns_rr2str(rr));
+    if (!put(out, ldns_rdf2str(ldns_rr_owner(rr))))
+        return false;
     buf_printf(out, "\t%u\tIN\tWKS\t\\# %zu ", ldns_rr_ttl(rr),
                ldns_rr_uncompressed_size(rr) - ldns_rdf_size(ldns_rr_owner(rr)) - DNS_RR_FIXED);
     for (size_t i = 0; i < ldns_rr_rd_count(rr); i++)
         put_hex(out, ldns_rdf_data(ldns_rr_rdf(rr, i)), ldns_rdf_size(ldns_rr_rdf(rr, i)));
     buf_putc(out, '\n');
+    return true;
 }
 
-/* Appends a section's title and its records in the style of dig, unless it is empty. */
-static void write_section(const char *name, const ldns_rr_list *records, struct buf *out)
+/* Appends a section's title and its records in the style of dig, unless it is empty. Returns false if ldns fails. */
+static bool write_section(const char *name, const ldns_rr_list *records, struct buf *out)
 {
     if (ldns_rr_list_rr_count(records) == 0)
-        return;
+        return true;
     buf_printf(out, "\n;; %s SECTION:\n", name);
     for (size_t i = 0; i < ldns_rr_list_rr_count(records); i++)
-        write_record(ldns_rr_list_rr(records, i), out);
+        if (!write_record(ldns_rr_list_rr(records, i), out))
+            return false;
+    return true;
 }
 
-/* Writes the mnemonic of an RCODE, or "RCODEn" for an extended one or if memory runs out. */
+/* Writes the mnemonic of an RCODE, or "RCODEn" for an extended one or if ldns fails. */
 static void format_rcode(unsigned rcode, char out[MESSAGE_RCODE_MAX])
 {
     char *text = ldns_pkt_rcode2str((ldns_pkt_rcode)rcode);
@@ -137,14 +141,12 @@ int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *r
                    ldns_pkt_edns_do(p) ? " do" : "", ldns_pkt_edns_udp_size(p));
     if (reason->len > 0)
         buf_printf(out, "; EDE: %s\n", buf_cstr(reason));
-    write_section("QUESTION", ldns_pkt_question(p), out);
-    write_section("ANSWER", ldns_pkt_answer(p), out);
-    write_section("AUTHORITY", ldns_pkt_authority(p), out);
-    write_section("ADDITIONAL", ldns_pkt_additional(p), out);
+    bool is_complete = write_section("QUESTION", ldns_pkt_question(p), out) &&
+                       write_section("ANSWER", ldns_pkt_answer(p), out) &&
+                       write_section("AUTHORITY", ldns_pkt_authority(p), out) &&
+                       write_section("ADDITIONAL", ldns_pkt_additional(p), out);
     ldns_pkt_free(p);
-    if (out->failed || reason->failed)
-        return ERR_NOMEM;
-    return 0;
+    return is_complete ? 0 : ERR_NOMEM;
 }
 
 /* ── summary ── */
@@ -257,11 +259,7 @@ void message_summary(const uint8_t *wire, size_t len, struct writer *w)
     const uint8_t *question = NULL;
     if (dns_question_count(wire) > 0 && name_len > 0)
         question = wire_take(&r, name_len + DNS_QUESTION_FIXED);
-    ldns_buffer *text = ldns_buffer_new(SUMMARY_DATA_MAX);
-    if (text == NULL) {
-        w->out->failed = true;
-        return;
-    }
+    ldns_buffer *text = xcheck(ldns_buffer_new(SUMMARY_DATA_MAX));
     if (question != NULL) {
         dns_name_text(question, name);
         ldns_rr_type2buffer_str(text, wire_get16(question + name_len));

@@ -14,7 +14,7 @@ uint16_t message_type(const char *name);
 /* Buffer size for an RCODE name such as "NXDOMAIN". */
 #define MESSAGE_RCODE_MAX 16
 /* Appends the header, EDNS data and sections of a response to `out`. Writes its Extended DNS Errors (RFC 8914) to
- * `reason`, which must be empty. Returns ERR_BADARG for a malformed message, or ERR_NOMEM. */
+ * `reason`, which must be empty. Returns ERR_BADARG for a malformed message, or ERR_NOMEM if ldns fails. */
 int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *reason,
                  char rcode[MESSAGE_RCODE_MAX]) MUST_CHECK;
 /* Writes the JSON members "name", "type", "rcode", "answer_count" and "answer", the data of the first 16 answer

@@ -36,17 +36,12 @@ struct zone_parser {
 
 #define PARSE_ERROR(parser, ...) zone_error((parser)->e, (parser)->file_name, (parser)->line, __VA_ARGS__)
 
-static int no_memory(const struct zone_parser *parser)
-{
-    return err_set(parser->e, ERR_NOMEM, "%.80s: %s", parser->source->file_name, err_string(ERR_NOMEM));
-}
-
 /* Takes the result of a function from zone_rdata.h and sets parser->e for a failure, with the file and line in front of
  * `reason`. Returns 0, ERR_NOMEM, or ERR_FORMAT for any other error. */
 static int add_location(const struct zone_parser *parser, int rc, const struct err *reason)
 {
     if (rc == ERR_NOMEM)
-        return no_memory(parser);
+        return err_set(parser->e, rc, "%.80s: %s", parser->source->file_name, err_string(rc));
     if (rc != 0)
         return PARSE_ERROR(parser, "%s", reason->text);
     return 0;
@@ -158,7 +153,7 @@ static int add_record(struct zone_parser *parser, struct zone_record *record, co
     int rc = zone_rdata_parse(record->type, text, &parser->origin, &rdata, &reason);
     if (rc == 0) {
         record->len = (uint16_t)rdata.len;
-        rc = zone_records_add(&parser->records, record, buf_cstr(&rdata));
+        zone_records_add(&parser->records, record, buf_cstr(&rdata));
     }
     buf_fini(&rdata);
     return add_location(parser, rc, &reason);
@@ -300,8 +295,6 @@ static int read_lines(struct zone_parser *parser, struct zone_text *t)
         int rc = zone_text_next(t);
         if (rc == 0) /* The end of the file. */
             return 0;
-        if (rc == ERR_NOMEM)
-            return no_memory(parser);
         if (rc < 0)
             return zone_error(parser->e, parser->file_name, t->error_line, "%s", t->error);
         const char *text = buf_cstr(&t->record);
@@ -321,8 +314,6 @@ static int read_file(struct zone_parser *parser, const char *name, const char *t
 {
     struct zone_text t;
     parser->file_name = zone_records_add_file(&parser->records, name);
-    if (parser->file_name == NULL)
-        return no_memory(parser);
     parser->n_bytes += len;
     zone_text_init(&t, text, len);
     int rc = read_lines(parser, &t);
@@ -340,7 +331,7 @@ int zone_parse(const struct zone_source *source, const struct dns_name *apex, ui
     if (rc == 0 && parser.n_skipped > 0 && parser.records.n == 0) /* The file is for another zone. */
         rc = err_set(e, ERR_FORMAT, "%s", parser.first_skipped.text);
     if (rc == 0)
-        rc = zone_records_build(&parser.records, &parser.apex, source->file_name, out, e);
+        rc = zone_records_build(&parser.records, &parser.apex, out, e);
     if (rc == 0) {
         (*out)->n_skipped = parser.n_skipped;
         (*out)->first_skipped = parser.first_skipped;

@@ -31,7 +31,8 @@ struct zone {
     struct err first_skipped;  /* Describes the first of them as "FILE:LINE: message". */
 };
 
-#define ZONE_TEXT_MAX (64u << 20) /* Bytes in all files of a zone. */
+#define ZONE_TEXT_MAX  (64u << 20) /* Bytes in all files of a zone. */
+#define ZONE_TYPES_MAX 64 /* Record types of one name. At the apex, SOA and NS count even if they are absent. */
 
 struct zone_source {
     const char *text;
@@ -46,9 +47,9 @@ struct zone_source {
  *
  * Records outside the zone are skipped, as BIND does.
  *
- * Returns ERR_NOMEM, or ERR_FORMAT with "FILE:LINE: message" for: syntax errors, a file for another zone, a CNAME with
- * other data, a second SOA or DNAME, classes other than IN, unreadable included files, and RRsets too large for a TCP
- * message. */
+ * Returns ERR_FORMAT with "FILE:LINE: message" for: syntax errors, a file for another zone, a CNAME with other data, a
+ * second SOA or DNAME, classes other than IN, unreadable included files, RRsets too large for a TCP message, and
+ * names with more than ZONE_TYPES_MAX types. */
 int zone_parse(const struct zone_source *source, const struct dns_name *apex, uint32_t default_ttl, struct zone **out,
                struct err *e) MUST_CHECK;
 void zone_free(struct zone *z); /* Accepts NULL. */

@@ -172,8 +172,8 @@ static int append_converted(struct rdata_parser *p, ldns_rdf_type field)
 {
     const char *text = buf_cstr(&p->text);
     int rc = check_syntax(field, text);
-    if (rc == ERR_NOMEM || p->text.failed)
-        return ERR_NOMEM;
+    if (rc == ERR_NOMEM)
+        return rc;
     ldns_rdf *rdf = NULL;
     if (rc == 0)
         rdf = ldns_rdf_new_frm_str(field, text);
@@ -594,8 +594,6 @@ static int read_fields(struct rdata_parser *p, uint16_t type)
         int rc = read_field(p, zone_type_field(type, n_fields));
         if (rc != 0)
             return rc;
-        if (p->out->failed)
-            return ERR_NOMEM;
         n_fields++;
     }
     if (p->out->len > RDATA_MAX)
@@ -624,8 +622,8 @@ int zone_rdata_parse(uint16_t type, const char *text, const struct dns_name *ori
     int rc = read_fields(&p, type);
     buf_fini(&p.text);
     const uint8_t *wire = (const uint8_t *)buf_cstr(out);
-    if (rc == ERR_NOMEM || out->failed)
-        return ERR_NOMEM;
+    if (rc == ERR_NOMEM)
+        return rc;
     if (rc != 0)
         return rdata_error(type, p.reason.text, e);
     const char *reason = zone_rdata_check(type, wire, out->len);

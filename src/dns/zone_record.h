@@ -34,13 +34,13 @@ struct zone_records {
 void zone_records_init(struct zone_records *r);
 /* Frees the list's records, RDATA and file names. */
 void zone_records_fini(struct zone_records *r);
-/* Returns a copy of a file name that lives as long as the list, or NULL if memory runs out. */
+/* Returns a copy of a file name that lives as long as the list. */
 const char *zone_records_add_file(struct zone_records *r, const char *name);
-/* Appends a copy of the record and its RDATA. Returns 0 or ERR_NOMEM. */
-int zone_records_add(struct zone_records *r, const struct zone_record *record, const void *rdata) MUST_CHECK;
+/* Appends a copy of the record and its RDATA. */
+void zone_records_add(struct zone_records *r, const struct zone_record *record, const void *rdata);
 /* Merges duplicates, checks the CNAME and SOA rules, and builds the zone, which takes over r->wire. `apex` is in lower
- * case. Returns 0, ERR_FORMAT or ERR_NOMEM. */
-int zone_records_build(struct zone_records *r, const struct dns_name *apex, const char *file_name, struct zone **out,
+ * case. Returns 0 or ERR_FORMAT. */
+int zone_records_build(struct zone_records *r, const struct dns_name *apex, struct zone **out,
                        struct err *e) MUST_CHECK;
 
 /* Sets `e` to "file_name:line: message" and returns ERR_FORMAT. Only the end of a long file name is shown. */

@@ -14,6 +14,7 @@
 #include "base/array.h"
 #include "base/list.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "dns/zone_type.h"
 
 #define FILE_NAME_MAX 80
@@ -54,9 +55,7 @@ void zone_records_init(struct zone_records *r)
 
 const char *zone_records_add_file(struct zone_records *r, const char *name)
 {
-    struct zone_file_name *file = malloc(sizeof(*file) + strlen(name) + 1);
-    if (file == NULL)
-        return NULL;
+    struct zone_file_name *file = xmalloc(sizeof(*file) + strlen(name) + 1);
     file->next = r->files;
     r->files = file;
     return strcpy(file->text, name);
@@ -73,21 +72,14 @@ void zone_records_fini(struct zone_records *r)
     buf_fini(&r->wire);
 }
 
-int zone_records_add(struct zone_records *r, const struct zone_record *record, const void *rdata)
+void zone_records_add(struct zone_records *r, const struct zone_record *record, const void *rdata)
 {
-    struct zone_record *items = array_reserve(r->items, sizeof(*items), r->n, &r->cap, 32);
-    if (items == NULL)
-        return ERR_NOMEM;
-    r->items = items;
-    size_t wire_at = r->wire.len;
-    buf_append(&r->wire, rdata, record->len);
-    if (r->wire.failed)
-        return ERR_NOMEM;
+    r->items = array_reserve(r->items, sizeof(*r->items), r->n, &r->cap, 32);
     r->items[r->n] = *record;
     r->items[r->n].order = r->n;
-    r->items[r->n].wire_at = wire_at;
+    r->items[r->n].wire_at = r->wire.len;
     r->n++;
-    return 0;
+    buf_append(&r->wire, rdata, record->len);
 }
 
 /* Returns -1, 0 or 1 if `a` is less than, equal to or greater than `b`. */
@@ -225,8 +217,27 @@ static int check_owner(const struct zone_records *r, size_t from, size_t end, co
     return 0;
 }
 
-/* Checks the CNAME, SOA and DNAME rules for each owner name of the sorted records. Returns 0 or the first
- * ERR_FORMAT. */
+/* Returns ERR_FORMAT if the sorted records items[from, end) of one owner name have more than ZONE_TYPES_MAX types. */
+static int check_types(const struct zone_records *r, size_t from, size_t end, const struct dns_name *apex,
+                       struct err *e)
+{
+    char text[DNS_NAME_TEXT_MAX];
+    bool is_apex = compare_owners(&r->items[from].owner, apex) == 0;
+    size_t n_types = is_apex ? 2 : 0; /* The server adds SOA and NS if the file lacks them. */
+    for (size_t i = from; i < end; i = set_end(r, i)) {
+        const struct zone_record *at = &r->items[i];
+        if (is_apex && (at->type == DNS_SOA || at->type == DNS_NS))
+            continue;
+        n_types++;
+        if (n_types > ZONE_TYPES_MAX)
+            return zone_error(e, at->file, at->line, "'%.80s' has more than %d record types",
+                              dns_name_text(at->owner.wire, text), ZONE_TYPES_MAX);
+    }
+    return 0;
+}
+
+/* Checks the CNAME, SOA and DNAME rules and the number of types for each owner name of the sorted records. Returns 0 or
+ * the first ERR_FORMAT. */
 static int check_owners(const struct zone_records *r, const struct dns_name *apex, struct err *e)
 {
     for (size_t from = 0, end; from < r->n; from = end) {
@@ -234,6 +245,8 @@ static int check_owners(const struct zone_records *r, const struct dns_name *ape
             if (compare_owners(&r->items[from].owner, &r->items[end].owner) != 0)
                 break;
         int rc = check_owner(r, from, end, apex, e);
+        if (rc == 0)
+            rc = check_types(r, from, end, apex, e);
         if (rc != 0)
             return rc;
     }
@@ -292,29 +305,21 @@ static void fill_sets(struct zone_store *s, const struct zone_records *r)
     }
 }
 
-/* Builds the zone from the sorted records, and takes over r->wire. Returns NULL if out of memory. */
+/* Builds the zone from the sorted records, and takes over r->wire. */
 static struct zone_store *store_new(struct zone_records *r, const struct dns_name *apex)
 {
-    struct zone_store *s = calloc(1, sizeof(*s));
-    if (s == NULL)
-        return NULL;
+    struct zone_store *s = xcalloc(1, sizeof(*s));
     s->zone.apex = *apex;
     s->zone.n = count_sets(r);
-    /* The spare elements keep calloc from returning NULL for an empty zone. */
-    s->zone.rrsets = calloc(s->zone.n + 1, sizeof(s->zone.rrsets[0]));
-    s->rdata = calloc(r->n + 1, sizeof(s->rdata[0]));
-    if (s->zone.rrsets == NULL || s->rdata == NULL) {
-        zone_free(&s->zone);
-        return NULL;
-    }
+    s->zone.rrsets = xcalloc(s->zone.n, sizeof(s->zone.rrsets[0]));
+    s->rdata = xcalloc(r->n, sizeof(s->rdata[0]));
     s->wire = r->wire.data; /* The zone takes ownership of the buffer. */
     buf_init(&r->wire, 0);
     fill_sets(s, r);
     return s;
 }
 
-int zone_records_build(struct zone_records *r, const struct dns_name *apex, const char *file_name, struct zone **out,
-                       struct err *e)
+int zone_records_build(struct zone_records *r, const struct dns_name *apex, struct zone **out, struct err *e)
 {
     for (size_t i = 0; i < r->n; i++)
         /* The buffer is complete and will not be reallocated, so pointers into it are now safe. */
@@ -325,10 +330,7 @@ int zone_records_build(struct zone_records *r, const struct dns_name *apex, cons
         rc = check_sizes(r, e);
     if (rc != 0)
         return rc;
-    struct zone_store *s = store_new(r, apex);
-    if (s == NULL)
-        return err_set(e, ERR_NOMEM, "%.80s: %s", file_name, err_string(ERR_NOMEM));
-    *out = &s->zone;
+    *out = &store_new(r, apex)->zone;
     return 0;
 }
 

@@ -164,10 +164,8 @@ int zone_text_next(struct zone_text *t)
         int rc = take_line(t);
         if (rc != 0)
             return rc;
-        if (t->record.failed && t->record.len == ZONE_LINE_MAX)
-            return syntax_error(t, t->record_line, "record too long: RDATA is limited to 65535 bytes");
         if (t->record.failed)
-            return ERR_NOMEM;
+            return syntax_error(t, t->record_line, "record too long: RDATA is limited to 65535 bytes");
         const char *text = buf_cstr(&t->record);
         bool is_empty = strspn(text, " ") == t->record.len;
         if (!is_empty)

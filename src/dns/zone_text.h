@@ -26,8 +26,8 @@ struct zone_text {
 void zone_text_init(struct zone_text *t, const char *text, size_t len);
 /* Frees the buffer of the logical line, but not the input text. */
 void zone_text_fini(struct zone_text *t);
-/* Reads the next non-empty logical line into t->record and returns 1, or 0 at the end. Returns ERR_NOMEM, or ERR_FORMAT
- * with t->error for unbalanced parentheses or quotes, NUL bytes, or a line over ZONE_LINE_MAX. */
+/* Reads the next non-empty logical line into t->record and returns 1, or 0 at the end. Returns ERR_FORMAT with t->error
+ * for unbalanced parentheses or quotes, NUL bytes, or a line over ZONE_LINE_MAX. */
 int zone_text_next(struct zone_text *t) MUST_CHECK;
 
 /* A token of a logical line, with its quotes and escapes intact. Not NUL-terminated. */

@@ -133,7 +133,8 @@ int main(void)
     struct inherited inherited = {.n = 0};
     struct pollfd sockets[SOCKETS_MAX];
     log_open_stderr();
-    if (inherited_from_systemd(&inherited) != 0 || inherited.n == 0) {
+    inherited_from_systemd(&inherited);
+    if (inherited.n == 0) {
         log_event(LOG_LEVEL_ERROR, "start_failed", "reason", "no sockets; only rollcall-relay.service can run this",
                   NULL);
         return EXIT_FAILURE;

@@ -192,8 +192,7 @@ static void watch_all(struct propagation *v, struct etcd *b)
     const struct etcd_watch w = {
         .key = PREFIX, .key_len = strlen(PREFIX), .end = end, .end_len = end_len, .from = v->revision + 1};
     const struct etcd_watch_handler h = {.arg = v, .events = on_events, .ended = on_watch_ended};
-    if (b->vtable->watch(b, &w, &h) == NULL)
-        die("watch", "out of memory");
+    b->vtable->watch(b, &w, &h);
 }
 
 static void print_latency(const char *name, const struct latency *l, const char *end)

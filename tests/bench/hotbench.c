@@ -146,7 +146,7 @@ static void populate(const struct row *row)
                                               .on_empty = ON_EMPTY_NODATA}});
     const struct balance_source host[] = {{balance_address((uint8_t[]){127, 0, 0, 1}, 4), 8, false},
                                           {balance_address((uint8_t[]){10, 0, 0, 13}, 4), 24, false}};
-    must(answer_db_set_host(fixture.answer_db, host, 2) == 0);
+    answer_db_set_host(fixture.answer_db, host, 2);
     for (uint32_t s = 0; s < (row->n_services > 0 ? row->n_services : 1); s++) {
         char service[64], id[16], address[32];
         service_name(row, s, service);
@@ -233,7 +233,7 @@ static void fill_cache(const struct row *row)
     memcpy(response + end + sizeof(record), packet + end, opt_len);
     response[2] |= DNS_QR >> 8;
     wire_put16(response + 6, 1);
-    must(forward_new(&callbacks, 16, fixture.now_ms, &forward) == 0);
+    forward = forward_new(&callbacks, 16, fixture.now_ms);
     forward_configure(forward, &o, fixture.now_ms);
     struct forward_request q = {.packet = packet, .len = len, .cap = sizeof(packet)};
     must(forward_submit(forward, &q, fixture.now_ms, &waiter) == 0);
@@ -281,7 +281,7 @@ static void clear_cache(void)
     struct template_cache *cache = &answer_db_reader(fixture.answer_db, 0)->cache;
     size_t budget = cache->budget;
     cache_fini(cache);
-    must(cache_init(cache, budget) == 0);
+    cache_init(cache, budget);
 }
 
 static double now_ns(void)

@@ -126,8 +126,8 @@ static void run(const struct row *r, const struct config *c)
     char service[32], id[32];
     memset(&s, 0, sizeof(s));
     dns_fixture_init(&s.fixture, &(struct dns_fixture_options){0});
-    must(alert_tracker_new(1000, 7, s.fixture.registry, &s.alert_events) == 0 &&
-         notify_new(&callbacks, s.alert_events, "node", &s.notify) == 0);
+    s.alert_events = alert_tracker_new(1000, 7, s.fixture.registry);
+    s.notify = notify_new(&callbacks, s.alert_events, "node");
     struct loop_time t = now(&s);
     notify_configure(s.notify, notify_config(c), notify_config_count(c), &t);
     notify_set_leader(s.notify, true);

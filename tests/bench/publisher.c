@@ -36,7 +36,7 @@ static size_t heap_bytes(void)
     return m.uordblks + m.hblkhd;
 }
 
-static bool is_publishing; /* While false, changes are skipped; the publisher does a full sync later. */
+static bool is_publishing; /* While false, changes are skipped; the services are added later. */
 
 static void apply_effects(void)
 {
@@ -47,8 +47,7 @@ static void apply_effects(void)
 
 static void step(const struct event *ev)
 {
-    int rc = registry_step(registry, ev, NOW_MS, &effects);
-    must(rc == 0);
+    registry_step(registry, ev, NOW_MS, &effects);
     uint64_t ticket = effects.n > 0 && effects.items[0].type == EFFECT_PERSIST ? effects.items[0].u.persist.ticket : 0;
     apply_effects();
     effects_clear(&effects);
@@ -56,8 +55,7 @@ static void step(const struct event *ev)
         return;
     const struct store_update update = {.kind = UPDATE_DONE, .ticket = ticket};
     struct event done = {.type = EVENT_STORE, .u.update = &update};
-    rc = registry_step(registry, &done, NOW_MS, &effects);
-    must(rc == 0);
+    registry_step(registry, &done, NOW_MS, &effects);
     apply_effects();
     effects_clear(&effects);
 }
@@ -119,8 +117,7 @@ static void configure(uint32_t ttl_s)
     domain.zone = NULL;
     struct publish_options o = {
         .domains = &domain, .n_domains = 1, .ttl_min_s = 1, .ttl_s = ttl_s, .negative_ttl_s = 5};
-    rc = publish_configure(publisher, &o, NOW_MS);
-    must(rc == 0);
+    publish_configure(publisher, &o, NOW_MS);
     flush(); /* Frees retired data that no reader references. */
 }
 
@@ -144,9 +141,11 @@ static void bench_uncached(void)
     }
     printf("%-52s %9" PRIu64 " in %" PRIu64 "\n", "instances, in services of 10", instances, instances / PER_SERVICE);
     print_bytes("registry, per instance", heap_bytes() - before);
-    is_publishing = publisher->needs_sync = true;
+    is_publishing = true;
     before = heap_bytes();
     double from = seconds();
+    for (struct service *s = registry_each(registry, NULL); s != NULL; s = registry_each(registry, s))
+        pub_service_add(publisher, s);
     flush();
     print_ms("first flush", seconds() - from);
     flush();
@@ -214,8 +213,9 @@ int main(int argc, char **argv)
     static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8, .answer = ANSWER_BALANCED};
     instances = argc > 1 ? strtoull(argv[1], NULL, 10) : 100000;
     effects_init(&effects);
-    int rc = registry_new(&options, &policy, 1, 7, NOW_MS, &registry);
-    must(rc == 0 && answer_db_new(1, 1, &db) == 0 && publisher_new(db, registry, &publisher) == 0);
+    registry = registry_new(&options, &policy, 1, 7, NOW_MS);
+    db = answer_db_new(1, 1);
+    publisher = publisher_new(db, registry);
     configure(5);
     bench_uncached();
     bench_reload("reload with new static records");

@@ -90,8 +90,7 @@ static void report(const char *label, uint64_t n, double from)
 
 static void step(const struct event *ev, uint64_t now_ms)
 {
-    int rc = registry_step(registry, ev, now_ms, &effects);
-    must(rc == 0);
+    registry_step(registry, ev, now_ms, &effects);
 }
 
 /* Reports every pending store write as committed. Returns the number of instances removed. */
@@ -148,8 +147,7 @@ static void add(uint64_t n, uint64_t now_ms)
 
 static void make_registry(uint64_t now_ms)
 {
-    int rc = registry_new(&options, &policy, 1, 42, now_ms, &registry);
-    must(rc == 0);
+    registry = registry_new(&options, &policy, 1, 42, now_ms);
 }
 
 static void bench_register(void)
@@ -179,8 +177,8 @@ static void bench_renew(const char *label, bool is_random, uint64_t now_ms)
         if (at == NULL)
             continue;
         struct event ev = {.type = EVENT_RENEW, .request = i + 1, .service = at->service, .id = at->id};
-        int rc = registry_step(registry, &ev, now_ms, &effects);
-        must(rc == 0 && effects.items[effects.n - 1].u.reply.code == 0);
+        registry_step(registry, &ev, now_ms, &effects);
+        must(effects.items[effects.n - 1].u.reply.code == 0);
         effects_clear(&effects);
     }
     report(label, rounds, from);

@@ -382,13 +382,6 @@ static void settings_complete_in_order_with_instances(void **state)
         put_setting(f, "a", NULL, 0);
     }
     await_completions(f);
-
-    struct registry_setting setting;
-    heap_fail_from(0);
-    int rc = submit(f, setting_op(&setting, "a", "2", 1));
-    heap_reset();
-    assert_true(rc == 0 || rc == ERR_NOMEM);
-    await_completions(f);
 }
 
 /* Settings are loaded before the instances, in order of creation. Keys are compared exactly, and a value may be empty
@@ -473,64 +466,16 @@ static void kv_returns_latest_values(void **state)
     check_values(f, "a=5 c=3 ");
 }
 
-static void kv_is_unchanged_when_out_of_memory(void **state)
-{
-    struct fixture *f = *state;
-    set_value(f, "a", "1");
-    for (unsigned n = 0;; n++) {
-        heap_fail_at(n);
-        int rc = f->vtable->kv_put(f->store, "a", "2", 1);
-        if (!heap_reset())
-            break;
-        assert_int_equal(rc, ERR_NOMEM);
-        check_values(f, "a=1 ");
-    }
-    check_values(f, "a=2 ");
-}
-
-/* An operation that fails with ERR_NOMEM is not accepted: it produces no completion and does not affect the next
- * one. */
-static void submit_recovers_from_out_of_memory(void **state)
-{
-    struct fixture *f = *state;
-    struct instance_spec *d = make_spec(1);
-    const struct store_op op = {.kind = STORE_PUT, .service = "Web_1", .id = d->id, .spec = d, .state = STATE_PASSING};
-    for (unsigned n = 0;; n++) {
-        heap_fail_at(n);
-        int rc = submit(f, op);
-        if (!heap_reset())
-            break;
-        assert_true(rc == 0 || rc == ERR_NOMEM);
-    }
-    for (unsigned n = 0; n < MANY; n++) { /* Submit enough operations to make the store's queues grow. */
-        heap_fail_from(0);
-        int rc = submit(f, op);
-        heap_reset();
-        assert_true(rc == 0 || rc == ERR_NOMEM);
-        if (rc != 0)
-            assert_int_equal(submit(f, op), 0);
-    }
-    await_completions(f);
-    spec_unref(d);
-}
-
-/* If opening a store runs out of memory, it reports an error and leaks nothing. */
-static void open_does_not_leak_when_out_of_memory(void **state)
+static void close_frees_what_open_has_allocated(void **state)
 {
     struct fixture *f = *state;
     f->vtable->close(f->store);
     long live = heap_live();
-    for (unsigned n = 0;; n++) {
-        struct err e = {.text = ""};
-        heap_fail_at(n);
-        int rc = f->vtable->open(f->path, wake, f, &f->store, &e);
-        bool has_failed = heap_reset();
-        if (rc == 0)
-            break;
-        assert_true(has_failed && e.code == rc && e.text[0] != '\0');
-        assert_int_equal(heap_live(), live);
-    }
+    open_store(f);
+    f->vtable->close(f->store);
+    assert_int_equal(heap_live(), live);
     f->vtable->close(NULL);
+    open_store(f);
 }
 
 int main(void)
@@ -550,9 +495,7 @@ int main(void)
             TEST(store_closes_with_pending_operations),
             TEST(settings_complete_in_order_with_instances),
             TEST(kv_returns_latest_values),
-            TEST(kv_is_unchanged_when_out_of_memory),
-            TEST(submit_recovers_from_out_of_memory),
-            TEST(open_does_not_leak_when_out_of_memory),
+            TEST(close_frees_what_open_has_allocated),
         };
         const struct CMUnitTest durable_tests[] = {
             TEST(instances_survive_reopen),

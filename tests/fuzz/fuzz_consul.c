@@ -13,9 +13,8 @@ static int on_add(void *arg, const struct import_instance *i, const char *key, s
     return 0;
 }
 
-static int on_withdraw(void *arg, const struct import_instance *i)
+static void on_withdraw(void *arg, const struct import_instance *i)
 {
-    return 0;
 }
 
 static void on_report(void *arg, const char *key, const char *reason)
@@ -45,10 +44,10 @@ static void apply(struct consul_source *source, const char *listing, size_t len)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static struct dns_fixture fixture;
-    static const struct import_sink sink = {NULL, on_add, on_withdraw, on_report, on_wake};
-    struct consul_source *source;
+    static const struct import_sink sink = {
+        .add = on_add, .withdraw = on_withdraw, .report = on_report, .wake = on_wake};
     dns_fixture_init(&fixture, &(struct dns_fixture_options){0});
-    must(consul_source_new(&sink, fixture.publisher, 1, &source) == 0);
+    struct consul_source *source = consul_source_new(&sink, fixture.publisher, 1);
     for (size_t at = 0; at < size;) {
         size_t len = strnlen((const char *)data + at, size - at);
         apply(source, (const char *)data + at, len);

@@ -1,5 +1,5 @@
 /* Fuzzes the decoders for etcd responses. The first byte selects the message type. Every decoded byte is read, so that
- * a sanitizer detects invalid pointers and lengths. */
+ * a sanitizer detects invalid pointers and lengths. The memory in use must be proportional to the input. */
 #include "tests/fuzz/harness.h"
 
 #include <string.h>
@@ -75,6 +75,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             read_bytes(token, strlen(token));
         break;
     }
+    must(s.used <= 2 * (16384 + 64 * size));
     arena_fini(&s);
     return 0;
 }

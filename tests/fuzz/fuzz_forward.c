@@ -171,7 +171,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if ((data[0] & 24) != 0)
         o.table.routes[0] = (struct forward_route){
             .domain = example, .remote_domain = example, .number = 1, .servers = 1, .is_cluster = w.is_cluster};
-    must(forward_new(&callbacks, 8, 1, &f) == 0);
+    f = forward_new(&callbacks, 8, 1);
     forward_configure(f, &o, 1);
     must(send_query(f, &w, false, 1) && send_query(f, &w, true, 1));
     receive(f, &w, data, size);

@@ -63,8 +63,7 @@ static struct dns_fixture *get_fixture(void)
 static struct rrl *exhausted_rrl(const struct answer_item *item, uint64_t now_ms)
 {
     static struct rrl_networks limited;
-    struct rrl *l;
-    must(rrl_new(1, &limited, &l) == 0);
+    struct rrl *l = rrl_new(1, &limited);
     must(rrl_permits(l, item->client.address, item->client.len, now_ms));
     return l;
 }

@@ -59,11 +59,10 @@ FAKE(void, etcd_client_check_certificates, struct etcd *e, etcd_certificate_fn *
     report(arg, "etcd client certificate", 42);
 }
 
-FAKE(int, peers_new, const struct peers_options *o, struct peers **out)
+FAKE(struct peers *, peers_new, const struct peers_options *o)
 {
     has_peer_pool = true;
-    *out = &node->peers;
-    return 0;
+    return &node->peers;
 }
 
 FAKE(void, peers_free, struct peers *p)
@@ -202,12 +201,9 @@ FAKE(void, answer_db_set_view, struct answer_db *db, enum answer_db_view view)
     TRACE(TOPIC_DAEMON, "view %s", names[view]);
 }
 
-FAKE(int, publish_nodes, struct publisher *p, const struct node_list *nodes, const struct buf *own_addresses)
+FAKE(void, publish_nodes, struct publisher *p, const struct node_list *nodes, const struct buf *own_addresses)
 {
-    if (module_world.is_publishing_failing)
-        return ERR_NOMEM;
     TRACE(TOPIC_DAEMON, "publishes the nodes, own addresses %.*s", (int)own_addresses->len, own_addresses->data);
-    return 0;
 }
 
 FAKE(void, alerting_report, struct alerting *a, const struct condition *c)
@@ -230,10 +226,9 @@ FAKE(uint64_t, alerting_notifiers_of, const struct alerting *a, const char *name
     return 1;
 }
 
-FAKE(int, alerting_load_value, struct alerting *a, const char *key, const void *value, size_t len)
+FAKE(void, alerting_load_value, struct alerting *a, const char *key, const void *value, size_t len)
 {
     TRACE(TOPIC_KV, "%s=%.*s", key, (int)len, (const char *)value);
-    return 0;
 }
 
 static void on_emit(void *arg, enum module_event event)

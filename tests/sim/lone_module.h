@@ -9,7 +9,6 @@
 /* The module's surroundings, which a test may change at any time. */
 struct module_world {
     struct lifecycle lifecycle;
-    bool is_publishing_failing;
     bool is_disk_failing;
     bool is_disk_slow; /* A thread runs only when this ends, or when the module waits for it. */
     bool are_threads_failing;

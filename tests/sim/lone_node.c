@@ -9,7 +9,6 @@
 #include "nameserver/answer/db/db.h"
 #include "base/minmax.h"
 #include "base/must.h"
-#include "tests/lib/c/heap.h"
 #include "tests/sim/lone_module.h"
 #include "tests/lib/c/sample_result.h"
 
@@ -129,7 +128,6 @@ static void deliver_outstanding(struct lone_node *n)
 {
     size_t n_old = n->n_outstanding;
     size_t n_kept = 0;
-    heap_resume();
     for (size_t i = 0; i < n->n_outstanding; i++) {
         const struct outstanding o = n->outstanding[i];
         if (i >= n_old || o.due_ms > n->trace.now_ms)
@@ -137,7 +135,6 @@ static void deliver_outstanding(struct lone_node *n)
         else
             o.done(o.arg, o.code, o.code == 0 ? 30000 : 0, "the peer's message");
     }
-    heap_suspend();
     n->n_outstanding = n_kept;
 }
 
@@ -158,7 +155,6 @@ size_t lone_node_end_probes(struct lone_node *n, const char *pattern, enum check
     const struct probe_result result = sample_result(status, output);
     size_t n_running = n->n_probes;
     n->n_probes = 0;
-    heap_resume();
     for (size_t i = 0; i < n_running; i++) {
         const struct running_probe p = n->probes[i];
         if (fnmatch(pattern, p.id, 0) == 0)
@@ -166,7 +162,6 @@ size_t lone_node_end_probes(struct lone_node *n, const char *pattern, enum check
         else
             n->probes[n->n_probes++] = p;
     }
-    heap_suspend();
     return n_running - n->n_probes;
 }
 
@@ -271,11 +266,8 @@ static void on_update(struct lone_node *n, const struct store_update *u)
 static void poll_store(struct lone_node *n)
 {
     struct store_update update;
-    while (n->is_polling && store_cluster.poll(cluster_store(n->cluster), &update, 1) > 0) {
-        heap_suspend();
+    while (n->is_polling && store_cluster.poll(cluster_store(n->cluster), &update, 1) > 0)
         on_update(n, &update);
-        heap_resume();
-    }
 }
 
 /* ── the event loop ── */
@@ -303,7 +295,6 @@ void lone_node_begin(struct lone_node *n)
     n->time.mono_ms = LONE_BOOT_MS + n->trace.now_ms;
     n->time.now_ms = n->time.mono_ms;
     n->time.wall_us = (LONE_WALL_MS + n->trace.now_ms + (uint64_t)n->clock_error_ms) * 1000;
-    heap_resume();
     if (n->is_in_module) {
         lone_module_event(MODULE_BEGIN);
     } else if (n->core == NULL) {
@@ -314,13 +305,11 @@ void lone_node_begin(struct lone_node *n)
         cluster_run_checks(n->cluster, n->core, &n->time);
     }
     poll_store(n);
-    heap_suspend();
     trace_node_list(n);
 }
 
 void lone_node_end(struct lone_node *n)
 {
-    heap_resume();
     if (n->core != NULL)
         core_tick(n->core, &n->time);
     if (n->is_in_module) {
@@ -328,7 +317,6 @@ void lone_node_end(struct lone_node *n)
         must(n->n_flushed == n->n_outstanding);
     }
     poll_store(n);
-    heap_suspend();
 }
 
 /* Returns the transcript's time at which the node wants its next iteration. */
@@ -395,11 +383,10 @@ static void on_log(void *arg, int level, const char *event, const char *subject,
     trace(&n->trace, TOPIC_LOG, "%s %s%s%s", event, subject, reason[0] != '\0' ? ": " : "", reason);
 }
 
-static int on_kv_changed(void *arg, const char *key, const void *value, size_t len)
+static void on_kv_changed(void *arg, const char *key, const void *value, size_t len)
 {
     struct lone_node *n = arg;
     trace(&n->trace, TOPIC_KV, "%s=%.*s", key, (int)MIN(len, 20), (const char *)value);
-    return n->kv_result;
 }
 
 static void on_changed(void *arg)
@@ -446,12 +433,12 @@ static void create_core(struct lone_node *n)
     uint64_t now_ms = LONE_BOOT_MS + n->trace.now_ms;
     must(dns_name_parse("service.local", &domain.apex, NULL) == 0);
     dns_name_fold_exact(&domain.apex);
-    must(registry_new(&options, &policy, 0, 1, now_ms, &n->registry) == 0);
-    must(answer_db_new(1, 1, &n->answer_db) == 0);
-    must(publisher_new(n->answer_db, n->registry, &n->publisher) == 0);
-    must(publish_configure(n->publisher, &publishing, now_ms) == 0);
-    must(health_new(4000, 1, now_ms, &n->health) == 0);
-    must(changelog_new(100, 0, &n->changelog) == 0);
+    n->registry = registry_new(&options, &policy, 0, 1, now_ms);
+    n->answer_db = answer_db_new(1, 1);
+    n->publisher = publisher_new(n->answer_db, n->registry);
+    publish_configure(n->publisher, &publishing, now_ms);
+    n->health = health_new(4000, 1, now_ms);
+    n->changelog = changelog_new(100, 0);
     const struct core_deps deps = {.registry = n->registry,
                                    .publisher = n->publisher,
                                    .health = n->health,
@@ -460,7 +447,7 @@ static void create_core(struct lone_node *n)
                                    .store = cluster_store(n->cluster)};
     const struct core_callbacks callbacks = {
         .arg = n, .probe = on_probe, .changed = on_changed, .change = on_change, .setting = on_setting};
-    must(core_new(&deps, &callbacks, &n->core) == 0);
+    n->core = core_new(&deps, &callbacks);
 }
 
 int lone_node_start(struct lone_node *n, bool has_registry, struct err *e)
@@ -515,7 +502,6 @@ void lone_node_init(struct lone_node *n)
                                           .max_proxied = 80,
                                           .imbalance = 100,
                                           .seed = 1};
-    must(buf_reserve(&n->trace.out, LONE_OUTPUT_MAX) != NULL);
     kv_init(&n->records);
     scripted_etcd_init(&n->etcd, &n->trace);
     (void)lone_node_set_peer(n, "*");

@@ -56,7 +56,6 @@ struct lone_node {
     struct proxy_request last_probe_request; /* The latest PEER_PROBE or PEER_TAKEOVER; only its numbers are valid. */
     uint64_t feed_serial;                    /* Of the latest request to a feeder, or search for one. */
     int64_t clock_error_ms;                  /* By how much the host's wall clock is ahead. */
-    int kv_result;                           /* What the key-value callback returns. */
 
     /* Without a registry. */
     bool is_polling;

@@ -204,8 +204,7 @@ static void configure(struct publisher *p, uint64_t now_ms)
                                       .ttl_min_s = 1,
                                       .ttl_s = 5,
                                       .answer = {.version = "", .server_id = ""}};
-    rc = publish_configure(p, &o, now_ms);
-    must(rc == 0);
+    publish_configure(p, &o, now_ms);
 }
 
 static void make_core(struct node *n, struct store *store, uint64_t first_revision)
@@ -214,17 +213,12 @@ static void make_core(struct node *n, struct store *store, uint64_t first_revisi
     const struct core_callbacks callbacks = {
         .arg = n, .probe = on_probe, .changed = on_changed, .change = on_change, .is_stalled = is_stalled};
     uint64_t seed = rng_u64(&n->all->rng), now_ms = n->clock.now_ms;
-    int rc = registry_new(&n->all->registry, &policy, first_revision, seed, now_ms, &n->registry);
-    must(rc == 0);
-    rc = answer_db_new(1, seed, &n->answer_db);
-    must(rc == 0);
-    rc = publisher_new(n->answer_db, n->registry, &n->publisher);
-    must(rc == 0);
+    n->registry = registry_new(&n->all->registry, &policy, first_revision, seed, now_ms);
+    n->answer_db = answer_db_new(1, seed);
+    n->publisher = publisher_new(n->answer_db, n->registry);
     configure(n->publisher, now_ms);
-    rc = health_new(PROBES_MAX, seed, now_ms, &n->health);
-    must(rc == 0);
-    rc = changelog_new(HISTORY, first_revision, &n->changelog);
-    must(rc == 0);
+    n->health = health_new(PROBES_MAX, seed, now_ms);
+    n->changelog = changelog_new(HISTORY, first_revision);
     const struct core_deps deps = {
         .registry = n->registry,
         .publisher = n->publisher,
@@ -234,10 +228,8 @@ static void make_core(struct node *n, struct store *store, uint64_t first_revisi
         .store = store,
         .first_revision = first_revision,
     };
-    rc = core_new(&deps, &callbacks, &n->core);
-    if (rc == 0)
-        core_add_reply_handler(n->core, on_reply, n);
-    must(rc == 0);
+    n->core = core_new(&deps, &callbacks);
+    core_add_reply_handler(n->core, on_reply, n);
 }
 
 static void on_slack_changed(void *arg, uint32_t slack_ms)

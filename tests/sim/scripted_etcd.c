@@ -7,7 +7,6 @@
 
 #include "base/minmax.h"
 #include "base/must.h"
-#include "tests/lib/c/heap.h"
 
 #define NESTED_SHOWN 4 /* A transaction with more operations is traced only with their number. */
 
@@ -110,7 +109,6 @@ static void describe_range(struct buf *out, const struct etcd_range *range)
 
 static struct call *begin_call(struct etcd *etcd, enum topic kind, uint32_t timeout_ms, void *arg)
 {
-    heap_suspend();
     struct call *c = calloc(1, sizeof(*c));
     must(c != NULL);
     *c = (struct call){.kind = kind, .deadline_ms = scripted(etcd)->trace->now_ms + timeout_ms, .arg = arg};
@@ -130,7 +128,6 @@ static void end_call(struct etcd *etcd, const struct call *c)
         buf_printf(&text, "%" PRId64, c->number);
     trace(scripted(etcd)->trace, c->kind, "%s", buf_cstr(&text));
     buf_fini(&text);
-    heap_resume();
 }
 
 static void range(struct etcd *etcd, const struct etcd_range *r, uint32_t timeout_ms, etcd_range_done *done, void *arg)
@@ -198,8 +195,6 @@ static struct etcd_watcher *watch(struct etcd *etcd, const struct etcd_watch *w,
     struct scripted_etcd *e = scripted(etcd);
     must(!e->is_watching);
     trace(e->trace, TOPIC_WATCH, "from %" PRId64, w->from);
-    if (e->refuses_watch)
-        return NULL;
     e->is_watching = true;
     e->handler = *h;
     e->next_event = w->from;
@@ -330,7 +325,6 @@ static void answer(const struct scripted_etcd *e, struct call *c)
     if (!has_response(e, c))
         response = (struct call){.code = ERR_UNAVAILABLE, .reason = "timeout"};
     int code = response.code;
-    heap_resume();
     if (c->kind == TOPIC_READ || c->kind == TOPIC_RANGE)
         c->done.range(c->arg, code, response.reason, code == 0 ? &response.range_result : NULL);
     else if (c->kind == TOPIC_TXN)
@@ -341,7 +335,6 @@ static void answer(const struct scripted_etcd *e, struct call *c)
         c->done.status(c->arg, code, response.reason, response.status.endpoint != NULL ? &response.status : NULL);
     else
         c->done.plain(c->arg, code, response.reason);
-    heap_suspend();
 }
 
 /* Delivers all outstanding events in one call. */
@@ -357,10 +350,8 @@ static void deliver_events(struct scripted_etcd *e)
             events[n++] = (struct etcd_event){c->is_delete, c->kv};
     }
     e->next_event = e->store.revision + 1;
-    heap_resume();
     if (n > 0)
         e->handler.events(e->handler.arg, &header, events, n);
-    heap_suspend();
     free(events);
 }
 

@@ -1,6 +1,5 @@
 /* An etcd for one client, which responds without delay unless the test says otherwise. Unlike fakes/etcd_model.h it has
- * no randomness, so a test can produce one exact order of requests, responses and events. It traces every call.
- * Injected allocation failures (tests/lib/c/heap.h) affect only the client. */
+ * no randomness, so a test can produce one exact order of requests, responses and events. It traces every call. */
 #ifndef TESTS_SIM_SCRIPTED_ETCD_H
 #define TESTS_SIM_SCRIPTED_ETCD_H
 
@@ -33,7 +32,6 @@ struct scripted_etcd {
         const char *key; /* If not NULL, the rule applies only to a range that starts at this key. */
     } rules[N_CALL_TOPICS];
     enum event_mode event_mode;
-    bool refuses_watch; /* As if the client were out of memory. */
     size_t n_members;
     struct etcd_status members[SCRIPTED_MEMBERS]; /* A member without a version does not respond. */
 

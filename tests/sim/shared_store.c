@@ -118,8 +118,7 @@ static void on_effects(struct node *n)
 
 void step(struct node *n, const struct event *ev)
 {
-    int rc = registry_step(n->registry, ev, m->now_ms, &n->effects);
-    expect(rc == 0);
+    registry_step(n->registry, ev, m->now_ms, &n->effects);
     on_effects(n);
     expect(registry_revision(n->registry) >= n->revision);
 }

@@ -5,7 +5,6 @@
  * Backoffs and other jitter come from a fixed seed. Keys are relative to the cluster's prefix. In a value, ';' stands
  * for a newline. A word with spaces needs double quotes. `commands` at the end of this file describes the commands. */
 #include <inttypes.h>
-#include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -28,8 +27,6 @@
 
 static struct lone_node node;
 static bool is_recording;
-static bool has_allocation_failed;  /* Before the latest `memory` command. */
-static unsigned failing_allocation; /* For `memory fails-anywhere`. */
 
 /* The current command. Missing words are "". */
 static const char *words[WORDS_MAX];
@@ -90,7 +87,7 @@ static int parse_code(const char *name)
         const char *name;
         int code;
     } codes[] = {{"unavailable", ERR_UNAVAILABLE}, {"full", ERR_LIMIT},      {"denied", ERR_NOAUTH},
-                 {"compacted", ERR_NOTFOUND},      {"too-large", ERR_NOMEM}, {"nolease", ERR_NOLEASE},
+                 {"compacted", ERR_NOTFOUND},      {"too-large", ERR_SPACE}, {"nolease", ERR_NOLEASE},
                  {"invalid", ERR_BADARG}};
     for (size_t i = 0; i < sizeof(codes) / sizeof(codes[0]); i++)
         if (strcmp(name, codes[i].name) == 0)
@@ -175,10 +172,7 @@ static void run_start(void)
     o->replaces = number_option("replaces", 0) != 0;
     if (option("check", NULL) != NULL)
         must(check_spec_new(option("check", NULL), &node.default_check, NULL) == 0);
-    if (is_word(1, "only"))
-        heap_resume();
     int rc = lone_node_start(&node, is_word(1, "registry"), &e);
-    heap_suspend();
     if (rc != 0)
         RESULT("%s", e.text);
     if (node.cluster != NULL && is_word(1, "only")) {
@@ -200,9 +194,7 @@ static void send_renewals(void)
     for (size_t i = 0; i < renewing.n; i++) {
         const struct names names = split_path(renewing.paths[i]);
         const struct event renewal = {.type = EVENT_RENEW, .service = names.service, .id = names.id};
-        heap_resume();
         core_event(node.core, &renewal, &node.time);
-        heap_suspend();
     }
     lone_node_end(&node);
 }
@@ -232,18 +224,6 @@ static void run_skip(void)
 static void run_poll(void)
 {
     node.is_polling = is_word(1, "on");
-}
-
-static void run_memory(void)
-{
-    has_allocation_failed = heap_reset();
-    if (is_word(1, "fails"))
-        heap_fail_from((unsigned)number_option("after", 0));
-    else if (is_word(1, "fails-once"))
-        heap_fail_at((unsigned)number_option("after", 0));
-    else if (is_word(1, "fails-anywhere"))
-        heap_fail_at(failing_allocation);
-    heap_suspend();
 }
 
 static void on_left(void *arg)
@@ -455,7 +435,6 @@ static void run_etcd(void)
 
 static void run_watch(void)
 {
-    node.etcd.refuses_watch = is_word(1, "refused");
     node.etcd.event_mode = EVENTS_DELIVERED;
     if (is_word(1, "holds"))
         node.etcd.event_mode = EVENTS_HELD;
@@ -464,8 +443,6 @@ static void run_watch(void)
     else if (is_word(1, "repeats"))
         node.etcd.next_event = atoi(words[2]);
     else if (is_word(1, "ends"))
-        node.etcd.end_code = parse_code(words[2]);
-    if (!is_word(2, "") && is_word(1, "refused"))
         node.etcd.end_code = parse_code(words[2]);
 }
 
@@ -640,18 +617,14 @@ static uint64_t new_ticket(const char *path)
 
 static void submit_op(const struct store_op *op)
 {
-    heap_resume();
     int rc = store_cluster.submit(cluster_store(node.cluster), op);
-    heap_suspend();
     if (rc != 0)
         RESULT("%s", err_string(rc));
 }
 
 static void preload(const struct store_record *r)
 {
-    heap_resume();
     int rc = cluster_preload(node.cluster, r, number_option("revision", 0));
-    heap_suspend();
     if (rc != 0)
         RESULT("%s", err_string(rc));
 }
@@ -769,9 +742,7 @@ static void run_kv_put(void)
     const char *value = expand(words[2], &len);
     for (uint64_t i = 0; i < number_option("n", 1); i++) {
         const char *key = numbered_path(i);
-        heap_resume();
         int rc = store_cluster.kv_put(cluster_store(node.cluster), key, value, len);
-        heap_suspend();
         if (rc != 0)
             RESULT("%s", err_string(rc));
     }
@@ -780,7 +751,7 @@ static void run_kv_put(void)
 static int print_kv(void *text, const char *key, const void *value, size_t len)
 {
     buf_printf(text, " %s=%.*s", key, (int)len, (const char *)value);
-    return strcmp(key, option("stop", "")) == 0 ? ERR_NOMEM : 0;
+    return strcmp(key, option("stop", "")) == 0 ? ERR_IO : 0;
 }
 
 static void run_kv_load(void)
@@ -789,11 +760,6 @@ static void run_kv_load(void)
     int rc = store_cluster.kv_load(cluster_store(node.cluster), print_kv, &text, NULL);
     print_flag(&text, rc != 0, "(stopped)");
     print_result(&text);
-}
-
-static void run_kv_callback(void)
-{
-    node.kv_result = is_word(1, "fails") ? ERR_NOMEM : 0;
 }
 
 /* ── peers and probe targets ── */
@@ -872,14 +838,12 @@ static void run_from(void)
         q.service = names.service;
         q.id = names.id;
     }
-    heap_resume();
     bool is_accepted = true;
     for (uint64_t i = 0; i < number_option("times", 1); i++)
         if (node.is_in_module)
             lone_module_receive(&q);
         else
             is_accepted = cluster_receive(node.cluster, &q);
-    heap_suspend();
     if (!is_accepted)
         RESULT("refused");
 }
@@ -933,7 +897,6 @@ static void run_reload(void)
 
 static void run_world(void)
 {
-    module_world.is_publishing_failing = is_word(1, "publishing-fails");
     module_world.is_disk_failing = is_word(1, "disk-fails");
     module_world.is_disk_slow = is_word(1, "disk-hangs");
     module_world.are_threads_failing = is_word(1, "threads-fail");
@@ -959,7 +922,6 @@ static const struct script_command {
     {"at", run_at, false},             /* at SECONDS: runs until then */
     {"skip", run_skip, false},         /* skip SECONDS: the process is stopped until then */
     {"poll", run_poll, true},          /* poll on | off: whether the store's updates are taken */
-    {"memory", run_memory, false},     /* memory fails | fails-once [after=ALLOCATIONS] | fails-anywhere | works */
     {"clock", run_clock, false},       /* clock SECONDS: by how much the host's wall clock is ahead from now on */
     {"renewing", run_renewing, false}, /* renewing [PATH...]: the clients that renew here at every full second */
     {"leave", run_leave, true},
@@ -979,7 +941,7 @@ static const struct script_command {
     {"token", run_token, false},     /* token NODE [token=]: whether this node accepts the token of that one */
 
     {"etcd", run_etcd, false},   /* etcd serves | holds | delays | ERROR [CALL...] [key=]: see struct call_rule */
-    {"watch", run_watch, false}, /* watch delivers | holds | drops | repeats REVISION | ends ERROR | refused [ERROR] */
+    {"watch", run_watch, false}, /* watch delivers | holds | drops | repeats REVISION | ends ERROR */
     {"begin", run_begin, false}, /* begin ... commit: the writes of other clients in between are one transaction */
     {"commit", run_commit, false},
     {"put", run_put, false}, /* put KEY VALUE [lease=99] */
@@ -1005,7 +967,6 @@ static const struct script_command {
     {"preload", run_preload, true},             /* preload PATH STATE [without-spec] [revision=] */
     {"kv-put", run_kv_put, true},               /* kv-put KEY [VALUE] [n=] */
     {"kv-load", run_kv_load, false},            /* kv-load [stop=KEY] */
-    {"kv-callback", run_kv_callback, false},    /* kv-callback fails | works */
 
     {"peer", run_peer, false},    /* peer NODE|* replies | refuses | hangs | offline | ERROR */
     {"result", run_result, true}, /* result PATTERN STATUS [OUTPUT]: ends the running probes */
@@ -1020,7 +981,7 @@ static const struct script_command {
     {"upgrade", run_upgrade, false}, /* upgrade none | taking-over | settling | handed-over */
     {"stop", run_stop, false},       /* stop signal | replaced */
     {"reload", run_reload, false},   /* reload CONFIGURATION */
-    /* world works | publishing-fails | disk-fails | disk-hangs | threads-fail | snapshot [age_ms=] [clock_lead_ms=] */
+    /* world works | disk-fails | disk-hangs | threads-fail | snapshot [age_ms=] [clock_lead_ms=] */
     {"world", run_world, false},
     {"module-status", lone_module_print_status, true},
     {"metrics", lone_module_print_metrics, true},
@@ -1070,7 +1031,7 @@ static long count_uncounted_blocks(void)
 {
     struct answer_db *db;
     long before = heap_live();
-    must(answer_db_new(1, 1, &db) == 0);
+    db = answer_db_new(1, 1);
     answer_db_free(db);
     return before - heap_live();
 }
@@ -1080,11 +1041,9 @@ static const char *play(const char *path, char *text)
 {
     static char output[LONE_OUTPUT_MAX];
     long n_blocks = heap_live();
-    heap_suspend();
     lone_node_init(&node);
     renewing.n = 0;
     transcript_play(text, &node.trace.out, run_command, NULL);
-    (void)heap_reset();
     lone_node_fini(&node);
     arena_fini(&scratch);
     (void)snprintf(output, sizeof(output), "%s", buf_cstr(&node.trace.out));
@@ -1099,26 +1058,9 @@ static const char *play(const char *path, char *text)
     return output;
 }
 
-/* Repeats the transcript once for each allocation between `memory fails-anywhere` and `memory works`, which then fails.
- * The node must recover, so that the rest of the output is always the same. */
-static bool recovers_from_each_failure(const char *path, char *expected)
-{
-    static const char recovery[] = "> memory works\n";
-    for (failing_allocation = 0;; failing_allocation++) {
-        const char *actual = play(path, expected);
-        if (!has_allocation_failed)
-            return true;
-        if (strcmp(strstr(expected, recovery), strstr(actual, recovery)) != 0) {
-            fprintf(stderr, "%s: after a failure of allocation %u:\n%s", path, failing_allocation, actual);
-            return false;
-        }
-    }
-}
-
 static bool replay(const char *path)
 {
     char *expected = transcript_read(path);
-    failing_allocation = INT_MAX;
     const char *actual = play(path, expected);
     bool is_ok = true;
     if (is_recording) {
@@ -1127,8 +1069,6 @@ static bool replay(const char *path)
     } else if (strcmp(expected, actual) != 0) {
         transcript_print_diff(path, expected, actual);
         is_ok = false;
-    } else if (strstr(expected, "> memory fails-anywhere\n") != NULL) {
-        is_ok = recovers_from_each_failure(path, expected);
     }
     free(expected);
     return is_ok;

@@ -76,9 +76,9 @@ static void feed(const struct event *ev)
 {
     struct effects x;
     effects_init(&x);
-    assert_int_equal(registry_step(f.registry, ev, f.now_ms, &x), 0);
+    registry_step(f.registry, ev, f.now_ms, &x);
     for (size_t i = 0; i < x.n; i++) {
-        assert_int_equal(health_effect(f.health, &x.items[i], f.now_ms), 0);
+        health_effect(f.health, &x.items[i], f.now_ms);
         if (x.items[i].type == EFFECT_PERSIST)
             f.tickets[f.n_tickets++] = x.items[i].u.persist.ticket;
         if (x.items[i].type == EFFECT_CHANGE)
@@ -233,8 +233,8 @@ static void begin_with(unsigned seed, unsigned n, const char *check, const struc
     f.now_ms = SECOND;
     f.rng.state = seed;
     f.n = n;
-    assert_int_equal(registry_new(&f.options, policy, 1, seed, f.now_ms, &f.registry), 0);
-    assert_int_equal(health_new(BACKENDS_MAX * 2, seed, f.now_ms, &f.health), 0);
+    f.registry = registry_new(&f.options, policy, 1, seed, f.now_ms);
+    f.health = health_new(BACKENDS_MAX * 2, seed, f.now_ms);
     for (unsigned k = 0; k < n; k++)
         register_backend(k, check);
     run(3 * SECOND + rng_below(&f.rng, 3 * SECOND));

@@ -184,8 +184,7 @@ static void on_effects(bool is_completion)
 
 static void step(const struct event *ev)
 {
-    int rc = registry_step(m->registry, ev, m->now_ms, &m->effects);
-    expect(rc == 0);
+    registry_step(m->registry, ev, m->now_ms, &m->effects);
     on_effects(ev->type == EVENT_STORE);
 }
 
@@ -343,16 +342,15 @@ static void change_file(void)
 {
     uint32_t id = rng_below(&m->rng, IDS), service = rng_below(&m->rng, SERVICES);
     struct model_instance *c = &m->instances[service * IDS + id];
-    int rc;
     if (rng_below(&m->rng, 2) == 0) {
         c->has_file = true;
-        rc = registry_add_static(m->registry, services[service], m->file_specs[id][rng_below(&m->rng, VARIANTS)],
-                                 "f.json", m->now_ms, &m->effects, NULL);
+        int rc = registry_add_static(m->registry, services[service], m->file_specs[id][rng_below(&m->rng, VARIANTS)],
+                                     "f.json", m->now_ms, &m->effects, NULL);
+        expect(rc == 0);
     } else {
         c->has_file = false;
-        rc = registry_remove_static(m->registry, services[service], ids[id], m->now_ms, &m->effects);
+        registry_remove_static(m->registry, services[service], ids[id], m->now_ms, &m->effects);
     }
-    expect(rc == 0);
     on_effects(false);
 }
 
@@ -417,8 +415,7 @@ static void setup(uint64_t seed)
     m->revision = 1000;
     m->options = o;
     m->policy = (struct service_policy){.ttl_s = 5};
-    int rc = registry_new(&m->options, &m->policy, m->revision, seed, 0, &m->registry);
-    must(rc == 0);
+    m->registry = registry_new(&m->options, &m->policy, m->revision, seed, 0);
     effects_init(&m->effects);
     for (uint32_t i = 0; i < IDS; i++)
         for (uint32_t v = 0; v < VARIANTS; v++) {

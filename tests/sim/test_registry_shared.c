@@ -38,8 +38,7 @@ static void start(struct node *n)
                                                     .is_shared = true,
                                                     .lease_slack_ms = MAX_STALENESS_MS};
     static const struct service_policy policy = {.ttl_s = 5};
-    int rc = registry_new(&options, &policy, 1, m->seed, m->now_ms, &n->registry);
-    expect(rc == 0);
+    n->registry = registry_new(&options, &policy, 1, m->seed, m->now_ms);
     memset(n->others, 0, sizeof(n->others));
     memset(n->seen, 0, sizeof(n->seen));
     for (size_t i = 0; i < NODES; i++)

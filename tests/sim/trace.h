@@ -42,7 +42,7 @@ struct trace {
 };
 
 enum topic topic_parse(const char *name); /* Exits if the name is unknown. */
-/* Reports an event. Allocates no memory, provided that the caller has reserved space in t->out. */
+/* Reports an event. */
 void trace(struct trace *t, enum topic topic, const char *format, ...) PRINTF_LIKE(3, 4);
 void trace_counts(struct trace *t); /* Prints and resets the counts. */
 

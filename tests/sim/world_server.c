@@ -137,7 +137,7 @@ static void save_history(struct world_servers *all, const struct alert_tracker *
     clear_history(all);
     const struct alert_event *event = alert_history_next(tracker, 0);
     for (; event != NULL; event = alert_history_next(tracker, event->number))
-        must(alert_record_new(event, event->spec, &all->history[all->n_history++]) == 0);
+        all->history[all->n_history++] = alert_record_new(event, event->spec);
 }
 
 /* Begins to track alerts, from the history that a running peer or the last server has saved. */
@@ -180,7 +180,7 @@ static void on_started(void *arg, struct node *n)
     struct world *w = arg;
     struct server *s = server_of(w, n);
     registry_set_rights(n->registry, may_write, w->servers->tokens);
-    must(alert_tracker_new(ALERT_HISTORY, 1, n->registry, &s->tracker) == 0);
+    s->tracker = alert_tracker_new(ALERT_HISTORY, 1, n->registry);
     s->view = VIEW_CURRENT;
     s->nodes_version = UINT64_MAX;
     set_view(s, n, VIEW_NONE);
@@ -193,7 +193,7 @@ static void follow_cluster(struct world *w, struct node *n)
     struct server *s = server_of(w, n);
     const struct node_list *nodes = cluster_nodes(n->cluster);
     if (nodes->version != s->nodes_version)
-        must(publish_nodes(n->publisher, nodes, &w->servers->own_addresses) == 0);
+        publish_nodes(n->publisher, nodes, &w->servers->own_addresses);
     s->nodes_version = nodes->version;
     if (s->view == VIEW_NONE && s->disk.exists && cluster_may_preload(n->cluster)) {
         read_disk(w, n, &s->disk);

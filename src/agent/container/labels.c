@@ -75,7 +75,7 @@ static int read_tags(struct labels *l, const char *key, const char *value, struc
             len--;
         if (l->n_tags == LABELS_LIST_MAX)
             return reject_excess(key, e);
-        l->tags[l->n_tags++] = xcheck(arena_copy(&l->strings, at, len));
+        l->tags[l->n_tags++] = arena_copy(&l->strings, at, len);
         at += len;
     }
     return 0;

@@ -9,7 +9,6 @@
 #include "agent/container/objects.h"
 #include "agent/source.h"
 #include "base/text/cstr.h"
-#include "base/xalloc.h"
 
 #define SHORT_ID_LEN 12 /* as in `docker ps` */
 
@@ -41,7 +40,7 @@ static const char *replace_port(const struct check_spec *check, uint16_t port, s
     const char *old_port = authority + check_userinfo_len(authority);
     const char *rest = old_port + strspn(old_port, ":0123456789");
     size_t size = strlen(check->text) + sizeof(":65535");
-    char *text = xcheck(arena_alloc(strings, size));
+    char *text = arena_alloc(strings, size);
     snprintf(text, size, "%.*s:%u%s", (int)(old_port - check->text), check->text, port, rest);
     return text;
 }
@@ -74,7 +73,7 @@ static int confine_checks(const struct translation_input *in, struct labels *l, 
     for (size_t i = 0; i < l->n_checks; i++) {
         struct check_spec *check = NULL;
         struct err cause;
-        int rc = xcheck_code(check_spec_new(l->checks[i].spec, &check, &cause));
+        int rc = check_spec_new(l->checks[i].spec, &check, &cause);
         if (rc != 0)
             return err_set(e, rc, "invalid label %.64s: %s", l->checks[i].key, cause.text);
         rc = confine_check(in, l, ep, check, &out[i], &cause);
@@ -117,7 +116,7 @@ static int build_spec(const json_t *container, const struct labels *l, const str
         .checks = checks,
         .n_checks = l->n_checks,
     };
-    return xcheck_code(spec_new(&input, &spec_default_limits, out, e));
+    return spec_new(&input, &spec_default_limits, out, e);
 }
 
 static int translate_labels(const struct translation_input *in, struct labels *l, struct translation *out,

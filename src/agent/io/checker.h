@@ -26,8 +26,8 @@ struct checker {
     uint64_t warned_ms;
 };
 
-/* Prepares a zeroed checker, which must not move, and borrows the arguments. Returns 0, ERR_NOMEM, or ERR_BADARG for an
- * unusable script user. */
+/* Prepares a zeroed checker, which must not move, and borrows the arguments. Returns 0, a library's ERR_NOMEM, or
+ * ERR_BADARG for an unusable script user. */
 int checker_init(struct checker *c, struct ev_loop *loop, struct inventory *inventory, const struct agent_options *o,
                  struct err *e) MUST_CHECK;
 void checker_fini(struct checker *c); /* also for a zeroed checker */

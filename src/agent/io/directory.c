@@ -174,7 +174,6 @@ static void log_warnings(struct buf *warnings)
 {
     char *rest = NULL;
     buf_putc(warnings, '\0');
-    xbuf_check(warnings);
     for (char *line = strtok_r((char *)warnings->data, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
         log_event(LOG_LEVEL_WARN, "service_file", "text", line, NULL);
 }
@@ -215,14 +214,16 @@ static int load(struct directory *d, struct agent_file *file, const char *dir, c
     struct buf warnings = {0};
     if (f->text == NULL) {
         *e = f->error;
-        return xcheck_code(e->code);
+        return e->code;
     }
     uint64_t hash = hash_bytes(f->text, f->len, 0);
     if (file->has_content && hash == file->text_hash) {
         set_refused(file, (struct service_file){.n = 0});
         return verify_commands(d, dir, f, &file->content, e);
     }
-    int rc = xcheck_code(service_file_parse(f->text, f->len, &o, &content, &warnings, e));
+    int rc = service_file_parse(f->text, f->len, &o, &content, &warnings, e);
+    if (rc == ERR_NOMEM) /* from jansson; the file must not count as invalid */
+        exit_out_of_memory();
     bool is_parsed = rc == 0;
     if (is_parsed)
         rc = verify_commands(d, dir, f, &content, e);
@@ -278,8 +279,6 @@ static int on_file(void *arg, const struct services_file *f)
     buf_append(&d->found, &content, sizeof(struct service_file *));
     if (file->is_read_by_server && file->refused.commands != NULL)
         buf_append(&d->refusals, &file, sizeof(struct agent_file *));
-    xbuf_check(&d->found);
-    xbuf_check(&d->refusals);
     return 0;
 }
 
@@ -349,7 +348,7 @@ static void load_copies(struct directory *d)
         return;
     d->copies = xstrdup(path);
     (void)mkdir(path, 0700); /* save_copy reports a failure. */
-    xcheck_code(services_dir_read(path, on_copy, d, NULL));
+    (void)!services_dir_read(path, on_copy, d, NULL);
 }
 
 /* ── the directory ── */
@@ -378,7 +377,7 @@ static void apply_all(struct directory *d)
     struct service_file *const *found = (const void *)d->found.data;
     size_t n = d->found.len / sizeof(struct service_file *);
     struct buf warnings = {0};
-    xcheck_code(service_files_merge(found, n, &o, &(struct merge_sink){.warnings = &warnings, .changed = on_merged}));
+    service_files_merge(found, n, &o, &(struct merge_sink){.warnings = &warnings, .changed = on_merged});
     log_warnings(&warnings);
     buf_fini(&warnings);
     d->n_left = 0;
@@ -445,7 +444,7 @@ struct directory *directory_start(struct ev_loop *loop, struct inventory *invent
     struct directory *d = xcalloc(1, sizeof(*d));
     d->options = *o;
     d->source = inventory_add_source(inventory);
-    xcheck_code(services_watch_new(loop, &(struct services_watch_callbacks){.arg = d, .changed = scan}, &d->watch));
+    d->watch = services_watch_new(loop, &(struct services_watch_callbacks){.arg = d, .changed = scan});
     load_copies(d);
     scan(d);
     return d;

@@ -189,7 +189,7 @@ static void update_status(struct leases *l)
     const char *status = "STATUS=";
     MAP_FOR_EACH (struct agent_lease, a, &l->by_key, node)
         if (a->item != NULL && a->refusal_hash != 0)
-            status = xbuf_cstr(&a->refusal);
+            status = buf_cstr(&a->refusal);
     uint64_t hash = hash_text(status, 0);
     if (hash != l->status_hash)
         sd_notify_send(status);
@@ -244,7 +244,7 @@ static void encode_register(struct lease_client *c, struct lease *lease, struct 
     a->owes_stated_id =
         attribute_count(a->spec, ATTRIBUTE_STATED_ID) > 0 && !client_may_use(&c->client, FEATURE_STATED_ID);
     if (a->owes_stated_id)
-        must(xcheck_code(spec_edit(a->spec, omit_stated_id, NULL, &older, NULL)) == 0);
+        must(spec_edit(a->spec, omit_stated_id, NULL, &older, NULL) == 0);
     spec_request_encode(requests, a->service, older != NULL ? older : a->spec, NULL, lease->holder, false);
     spec_unref(older);
 }

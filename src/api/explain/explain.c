@@ -469,8 +469,7 @@ static bool describe_virtuals(struct explanation *x, const char *of_name)
         struct virtual_targets targets;
         if (of_name != NULL && !is_virtual_name(&all[i], of_name))
             continue;
-        if (publish_virtual_targets(x->context->publisher, &all[i], NULL, 0, &targets) != 0)
-            x->w->out->failed = true;
+        publish_virtual_targets(x->context->publisher, &all[i], NULL, 0, &targets);
         add_sentence(x, "%s has the address %s, which leads to %zu instance%s on hosts that run rollcall-virtual.",
                      all[i].name, ip_endpoint_text(&all[i].at, address), targets.n, targets.n == 1 ? "" : "s");
         if (targets.n_unusable > 0)
@@ -551,18 +550,18 @@ static bool is_relative(const struct render_context *context, const char *text)
 }
 
 /* Sets x->match for `name`, the parsed form of `text`. If the name is relative and outside the local domains, appends
- * the first domain to `name` and looks that up instead. Returns 0 or ERR_NOMEM. */
-static int look_up(struct explanation *x, const char *text, struct dns_name *name)
+ * the first domain to `name` and looks that up instead. */
+static void look_up(struct explanation *x, const char *text, struct dns_name *name)
 {
-    int rc = publish_lookup(x->context->publisher, name, &x->match);
+    publish_lookup(x->context->publisher, name, &x->match);
     if (x->match.is_local || !is_relative(x->context, text))
-        return rc;
+        return;
     const struct dns_name *apex = publish_domain_at(x->context->publisher, 0);
     if (apex == NULL || name->len + apex->len > DNS_NAME_MAX)
-        return rc;
+        return;
     memcpy(name->wire + name->len - 1, apex->wire, apex->len); /* replaces the root label */
     name->len += apex->len - 1;
-    return publish_lookup(x->context->publisher, name, &x->match);
+    publish_lookup(x->context->publisher, name, &x->match);
 }
 
 /* Removes from the match all that depends on services that the client may not read. */
@@ -604,8 +603,9 @@ static bool warn_of_collision(struct explanation *x, const struct instance *i)
     reverse_format(v4, sizeof(i->spec->v4), reverse);
     struct dns_name name;
     struct publish_lookup found;
-    if (dns_name_parse(reverse, &name, NULL) != 0 || publish_lookup(x->context->publisher, &name, &found) != 0)
+    if (dns_name_parse(reverse, &name, NULL) != 0)
         return false;
+    publish_lookup(x->context->publisher, &name, &found);
     hide_unreadable(x->context->client, &found);
     for (size_t k = 0; k < found.n_at_address; k++) {
         const struct instance *other = found.at_address[k];
@@ -679,8 +679,7 @@ int explain_name(const struct render_context *context, const char *text, const c
     dns_name_fold_exact(&name);
     struct explanation x = {.context = context, .w = w};
     publish_strip_own_subdomain(context->publisher, &name);
-    if (look_up(&x, text, &name) != 0)
-        w->out->failed = true;
+    look_up(&x, text, &name);
     hide_unreadable(context->client, &x.match);
     bool is_unmatched = x.match.service == NULL && !x.match.is_static;
     if (is_unmatched &&
@@ -697,7 +696,5 @@ int explain_name(const struct render_context *context, const char *text, const c
     write_sentences(&x, full_name, notes);
     write_warnings(&x, &name);
     writer_close_map(w);
-    if (w->out->failed)
-        return err_set_code(e, ERR_NOMEM);
     return 0;
 }

@@ -11,6 +11,7 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 
 #define SLOTS         256
 #define CACHE_KEY_MAX 256
@@ -38,9 +39,8 @@ struct http_cache_key {
 
 struct http_cache *http_cache_new(uint64_t key)
 {
-    struct http_cache *c = calloc(1, sizeof(*c));
-    if (c != NULL)
-        c->seed = key;
+    struct http_cache *c = xcalloc(1, sizeof(*c));
+    c->seed = key;
     return c;
 }
 

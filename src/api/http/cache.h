@@ -7,8 +7,8 @@
 
 struct http_cache;
 
-/* `key` is a random hash seed. Returns NULL if out of memory. */
-struct http_cache *http_cache_new(uint64_t key) MUST_CHECK;
+/* `key` is a random hash seed. */
+struct http_cache *http_cache_new(uint64_t key);
 void http_cache_free(struct http_cache *c); /* accepts NULL */
 
 /* Hashes the state of a service, which may be NULL. A cached response is valid while the hash is unchanged. */
@@ -16,8 +16,8 @@ uint64_t http_cache_version(const struct service *s, uint64_t index);
 /* Looks for a response to an equivalent request at this version. On a hit, sets call->response and returns true. */
 bool http_cache_find(struct http_call *call, uint64_t version);
 /* Adds call->response, which holds at most the first slice of a list, to the cache and evicts the entry in its slot.
- * Does nothing if the cache key is too long or the body is incomplete for lack of memory. A large response is also left
- * out if those that are still being sent fill the cache. */
+ * Does nothing if the cache key is too long or the body has failed. A large response is also left out if those that
+ * are still being sent fill the cache. */
 void http_cache_put(struct http_call *call, uint64_t version);
 /* Returns true if `r` counts towards this cache and its body may still grow. While the cache exceeds its size limit,
  * first evicts responses that no request is using. */

@@ -87,7 +87,7 @@ struct http_response {
     const char *type; /* Content-Type as a static string, or NULL */
     struct http_header headers[HTTP_HEADERS_MAX];
     size_t n_headers;
-    struct buf body;
+    struct buf body;         /* marked as failed if an error in jansson leaves a list incomplete; it is then not sent */
     const char *static_body; /* if not NULL, static_len bytes to send instead of `body` */
     size_t static_len;
     void *io_response; /* the I/O layer's response object, created once and shared */
@@ -204,7 +204,7 @@ struct http_call {
     char client[IP_ADDRESS_TEXT_MAX]; /* on a Consul route: the calling host's address, or "" for this host */
     char guest[IP_ADDRESS_TEXT_MAX];  /* its name if it is a guest of this cluster node (consul/nodes.h), or "" */
     const char *args[HTTP_ARGS_MAX];  /* values of the :name placeholders in the route's pattern */
-    struct http_response *response;   /* owned reference for HTTP_RESPONDED and HTTP_STREAM; NULL if out of memory */
+    struct http_response *response;   /* owned reference for HTTP_RESPONDED and HTTP_STREAM */
     struct http_stream *stream;       /* body generator for HTTP_STREAM; owned by the call */
     /* For HTTP_EVENT. The caller sets its `request`, submits it with core_event, then calls http_event_release. */
     struct event event;
@@ -262,10 +262,8 @@ void http_event_release(struct event *ev); /* drops the references that call->ev
 
 /* Replaces call->response with a plain-text one, which is Consul's format for errors. Returns HTTP_RESPONDED. */
 enum http_outcome http_fail(struct http_call *call, uint16_t status, const char *fmt, ...) PRINTF_LIKE(3, 4);
-enum http_outcome http_fail_nomem(struct http_call *call); /* with status 500 */
-/* Replaces call->response with an empty one, which has Consul's common headers on a Consul route. Returns false if out
- * of memory; the handler must then return HTTP_RESPONDED. */
-bool http_response_begin(struct http_call *call, uint16_t status, const char *type) MUST_CHECK;
+/* Replaces call->response with an empty one, which has Consul's common headers on a Consul route. */
+void http_response_begin(struct http_call *call, uint16_t status, const char *type);
 /* Returns true if the client has the given permission for the service. */
 bool http_is_allowed(const struct http_call *call, enum access_right right, const char *service);
 bool http_is_host_trusted(const struct http_call *call); /* false if the request may come from DNS rebinding */

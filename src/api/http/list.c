@@ -9,6 +9,7 @@
 
 #include "base/minmax.h"
 #include "api/http/cache.h"
+#include "base/xalloc.h"
 
 #define FIRST_BYTES 49152        /* size of the first slice */
 #define STEPS_MAX   1024         /* services and instances per slice, including those without output */
@@ -142,11 +143,8 @@ static void write_first(struct http_call *call, struct list_writer *w)
         w->kind->first(call, &w->json);
     write_slice(w, call, &r->body, FIRST_BYTES);
     if (!w->is_done) {
-        r->writer = malloc(sizeof(*w));
-        if (r->writer != NULL)
-            writer_copy(r->writer, w);
-        else
-            r->body.failed = true;
+        r->writer = xmalloc(sizeof(*w));
+        writer_copy(r->writer, w);
     }
     registry_walk_end(&w->walk);
 }
@@ -222,15 +220,9 @@ enum http_outcome http_list_respond(struct http_call *call)
         return HTTP_RESPONDED;
     if (head->writer->is_done && head->body.len <= FIRST_BYTES)
         return HTTP_RESPONDED;
-    struct list_stream *l = malloc(sizeof(*l));
-    call->response = NULL;
-    if (l != NULL)
-        (void)!http_response_begin(call, head->status, head->type);
-    if (call->response == NULL) { /* out of memory */
-        http_response_unref(head);
-        free(l);
-        return HTTP_RESPONDED;
-    }
+    struct list_stream *l = xmalloc(sizeof(*l));
+    call->response = NULL; /* The stream takes over the reference to `head`. */
+    http_response_begin(call, head->status, head->type);
     memcpy(call->response->headers, head->headers, sizeof(head->headers));
     call->response->n_headers = head->n_headers;
     *l = (struct list_stream){.stream = {.pump = pump, .free = free_stream}, .call = call, .head = head};

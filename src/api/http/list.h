@@ -36,8 +36,8 @@ enum http_outcome http_list_service(struct http_call *call, const struct http_li
  * of any of them, so they must not use call->state. */
 void http_list_begin(struct http_call *call, const struct http_list_kind *kind, struct service *s);
 /* Completes a call whose response comes from http_list_begin or the cache. Returns HTTP_RESPONDED if it holds a whole,
- * short list, or if memory runs out. Otherwise replaces it with a response that has the same headers and streams the
- * body, and returns HTTP_STREAM. */
+ * short list, or if its body has failed. Otherwise replaces it with a response that has the same headers and streams
+ * the body, and returns HTTP_STREAM. */
 enum http_outcome http_list_respond(struct http_call *call);
 void http_list_writer_free(struct list_writer *w); /* accepts NULL */
 

@@ -29,8 +29,7 @@ static enum http_outcome send_file(struct http_call *call, const struct embedded
     const char *etags = call->request->if_none_match;
     bool is_cached = etags != NULL && strstr(etags, f->etag) != NULL;
     const char *type = is_cached ? NULL : type_of(f->name);
-    if (!http_response_begin(call, is_cached ? 304 : 200, type))
-        return HTTP_RESPONDED;
+    http_response_begin(call, is_cached ? 304 : 200, type);
     http_response_header(call->response, "ETag", "%s", f->etag);
     http_response_header(call->response, "Cache-Control", "no-cache");
     http_response_header(call->response, "Content-Security-Policy",

@@ -19,6 +19,7 @@
 #include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "base/text/utf8.h"
+#include "base/xalloc.h"
 
 #define WAIT_DEFAULT_MS (5 * 60 * 1000)
 #define WAIT_MAX_MS     (10 * 60 * 1000)
@@ -33,17 +34,6 @@ const struct http_method_name http_methods[] = {
 };
 
 /* ── responses ── */
-
-static struct http_response *response_new(uint16_t status, const char *type)
-{
-    struct http_response *r = calloc(1, sizeof(*r));
-    if (r != NULL) {
-        r->refs = 1;
-        r->status = status;
-        r->type = type;
-    }
-    return r;
-}
 
 struct http_response *http_response_ref(struct http_response *r)
 {
@@ -79,24 +69,23 @@ void http_response_header(struct http_response *r, const char *name, const char 
     va_end(args);
 }
 
-bool http_response_begin(struct http_call *call, uint16_t status, const char *type)
+void http_response_begin(struct http_call *call, uint16_t status, const char *type)
 {
+    struct http_response *r = xmalloc(sizeof(*r));
+    *r = (struct http_response){.refs = 1, .status = status, .type = type};
     http_response_unref(call->response);
-    call->response = response_new(status, type);
-    if (call->response != NULL && call->is_consul) { /* Consul sends these headers even with errors */
-        http_response_header(call->response, "Vary", "Accept-Encoding");
-        http_response_header(call->response, "X-Consul-Default-Acl-Policy", "%s",
-                             call->server->tokens != NULL ? "deny" : "allow");
+    call->response = r;
+    if (call->is_consul) { /* Consul sends these headers even with errors */
+        http_response_header(r, "Vary", "Accept-Encoding");
+        http_response_header(r, "X-Consul-Default-Acl-Policy", "%s", call->server->tokens != NULL ? "deny" : "allow");
     }
-    return call->response != NULL;
 }
 
 enum http_outcome http_fail(struct http_call *call, uint16_t status, const char *fmt, ...)
 {
     char text[ERR_TEXT_MAX + 64];
     va_list args;
-    if (!http_response_begin(call, status, "text/plain; charset=utf-8"))
-        return HTTP_RESPONDED;
+    http_response_begin(call, status, "text/plain; charset=utf-8");
     va_start(args, fmt);
     vsnprintf(text, sizeof(text), fmt, args);
     va_end(args);
@@ -106,11 +95,6 @@ enum http_outcome http_fail(struct http_call *call, uint16_t status, const char 
         at += MAX(len, 1); /* skips an invalid byte */
     }
     return HTTP_RESPONDED;
-}
-
-enum http_outcome http_fail_nomem(struct http_call *call)
-{
-    return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
 }
 
 /* ── parameters ── */
@@ -253,11 +237,10 @@ static void respond_with_allowed_methods(struct http_call *call, unsigned method
         }
     }
     if (call->request->method == HTTP_OPTIONS)
-        (void)!http_response_begin(call, 200, NULL);
+        http_response_begin(call, 200, NULL);
     else
         http_fail(call, 405, "method %.16s not allowed", call->request->method_name);
-    if (call->response != NULL)
-        http_response_header(call->response, "Allow", "%s", allow + strlen(","));
+    http_response_header(call->response, "Allow", "%s", allow + strlen(","));
 }
 
 static void refuse_path(struct http_call *call)

@@ -7,6 +7,7 @@
 
 #include "base/hash.h"
 #include "base/must.h"
+#include "base/xalloc.h"
 
 struct http_group {
     struct map_node node;
@@ -45,9 +46,7 @@ static struct http_group *find_or_create(struct http_waiters *w, const char *nam
     struct http_group *g = find(w, name, hash);
     if (g != NULL)
         return g;
-    g = calloc(1, sizeof(*g));
-    if (g == NULL)
-        return NULL;
+    g = xcalloc(1, sizeof(*g));
     list_init(&g->waiters);
     memcpy(g->name, name, strlen(name) + 1);
     map_insert(&w->groups, &g->node, hash);
@@ -72,22 +71,19 @@ void http_waiter_init(struct http_waiter *waiter)
     waiter->is_timed_out = false;
 }
 
-int http_waiters_add(struct http_waiters *w, struct http_waiter *waiter, const struct http_wait *wait)
+void http_waiters_add(struct http_waiters *w, struct http_waiter *waiter, const struct http_wait *wait)
 {
     struct list *list = wait->topic == TOPIC_CATALOG ? &w->catalog : &w->all;
     http_waiters_remove(w, waiter);
     waiter->is_timed_out = false;
     if (wait->topic == TOPIC_SERVICE) {
         waiter->group = find_or_create(w, wait->service);
-        if (waiter->group == NULL)
-            return ERR_NOMEM;
         waiter->group->n++;
         list = &waiter->group->waiters;
     }
     list_push(list, &waiter->link);
     wheel_arm(&w->wheel, &waiter->timer, wait->until_ms);
     w->n++;
-    return 0;
 }
 
 void http_waiters_remove(struct http_waiters *w, struct http_waiter *waiter)

@@ -28,12 +28,12 @@ struct http_waiters {
     size_t n; /* waiters that have been added and not yet removed */
 };
 
-/* `key` is a random hash seed, and all times are on the lease clock. Returns 0 or ERR_NOMEM. */
+/* `key` is a random hash seed, and all times are on the lease clock. */
 void http_waiters_init(struct http_waiters *w, uint64_t key, uint64_t now_ms);
 void http_waiters_fini(struct http_waiters *w); /* all waiters must have been removed */
 void http_waiter_init(struct http_waiter *waiter);
-/* Starts or restarts a wait. The waiter must have been set up by http_waiter_init. Returns 0 or ERR_NOMEM. */
-int http_waiters_add(struct http_waiters *w, struct http_waiter *waiter, const struct http_wait *wait) MUST_CHECK;
+/* Starts or restarts a wait. The waiter must have been set up by http_waiter_init. */
+void http_waiters_add(struct http_waiters *w, struct http_waiter *waiter, const struct http_wait *wait);
 void http_waiters_remove(struct http_waiters *w, struct http_waiter *waiter); /* no-op if it is not waiting */
 /* Wakes the waiters of a service (normalized name) and of TOPIC_ALL, plus those of TOPIC_CATALOG if is_catalog. */
 void http_waiters_changed(struct http_waiters *w, const char *folded, bool is_catalog);

@@ -139,8 +139,7 @@ void render_virtual(struct writer *w, const struct render_context *context, cons
     char text[IP_ENDPOINT_TEXT_MAX];
     struct virtual_targets targets;
 
-    if (publish_virtual_targets(context->publisher, v, host, host_len, &targets) != 0)
-        w->out->failed = true;
+    publish_virtual_targets(context->publisher, v, host, host_len, &targets);
     writer_open_map(w, NULL);
     writer_text(w, "name", v->name);
     writer_text(w, "address", ip_endpoint_text(&v->at, text));

@@ -199,11 +199,6 @@ enum command_outcome command_bad_arg(struct command_call *call, size_t at, const
                         expected);
 }
 
-enum command_outcome command_fail_nomem(struct command_call *call)
-{
-    return command_fail(call, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-}
-
 enum command_outcome command_ok(struct command_call *call)
 {
     resp_simple(&call->reply, "OK");

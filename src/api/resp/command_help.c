@@ -44,16 +44,10 @@ enum command_outcome command_info(struct command_call *call)
     for (enum info_section i = 0; i < INFO_SECTIONS; i++)
         sink.is_skipped[i] = !is_requested(call, i);
     call->server->collect(call->server->daemon, &sink);
-    for (size_t i = 0; i < INFO_SECTIONS; i++) {
-        if (sink.is_skipped[i])
-            continue;
-        if (sections[i].len > 0)
+    for (size_t i = 0; i < INFO_SECTIONS; i++)
+        if (!sink.is_skipped[i] && sections[i].len > 0)
             buf_printf(&text, "%s%s", text.len > 0 ? "\r\n" : "", buf_cstr(&sections[i]));
-        text.failed |= sections[i].failed;
-    }
-    if (text.failed)
-        command_fail_nomem(call);
-    else if (text.len == 0)
+    if (text.len == 0)
         reply_unknown_section(call, sections);
     else
         resp_bulk(&call->reply, (const char *)text.data, text.len);

@@ -15,8 +15,7 @@ command_handler command_register, command_renew, command_heartbeat, command_dere
 /* command_read.c */
 command_handler command_pick, command_list, command_regions, command_explain, command_nodes, command_zone,
     command_virtual;
-/* Takes ownership of the listing and writes its first part; the connection sends the rest. Replies with an error if
- * `listing` is NULL because memory ran out. */
+/* Takes ownership of the listing and writes its first part; the connection sends the rest. */
 enum command_outcome command_start_listing(struct command_call *call, struct listing *listing);
 /* command_watch.c */
 command_handler command_watch, command_subscribe, command_unsubscribe, command_psubscribe, command_punsubscribe;
@@ -44,8 +43,6 @@ command_handler command_info, command_help, command_command, command_config;
 enum command_outcome command_fail(struct command_call *call, int code, const char *fmt, ...) PRINTF_LIKE(3, 4);
 /* Writes `e` as an error reply. Returns COMMAND_REPLIED. */
 enum command_outcome command_fail_err(struct command_call *call, const struct err *e);
-/* Writes an out-of-memory error reply. Returns COMMAND_REPLIED. */
-enum command_outcome command_fail_nomem(struct command_call *call);
 /* Writes the reply "+OK". Returns COMMAND_REPLIED. */
 enum command_outcome command_ok(struct command_call *call);
 /* Replies with an error saying that argv[at] is invalid and what was expected instead. */

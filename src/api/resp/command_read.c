@@ -63,17 +63,14 @@ enum command_outcome command_pick(struct command_call *call)
     char address[ADDRESS_TEXT_MAX];
     struct publish_pick pick;
     struct err e;
-    int r;
 
     if (!parse_pick_options(call, &request))
         return COMMAND_REPLIED;
-    r = publish_pick(call->server->publisher, &request, &pick, &e);
-    if (r == ERR_NOTFOUND) { /* no instance is available, which is not a client error */
+    if (publish_pick(call->server->publisher, &request, &pick, &e) !=
+        0) { /* no instance is available, which is not a client error */
         resp_error(&call->reply, err_prefix(ERR_UNAVAILABLE), e.text);
         return COMMAND_REPLIED;
     }
-    if (r != 0)
-        return command_fail_err(call, &e);
     resp_array(&call->reply, 3);
     resp_text(&call->reply, picked_address(call->server->registry, &pick, address));
     resp_int(&call->reply, pick.port);
@@ -109,8 +106,6 @@ bool command_must_sync(const struct command *cmd, const struct command_call *cal
 
 enum command_outcome command_start_listing(struct command_call *call, struct listing *listing)
 {
-    if (listing == NULL)
-        return command_fail_nomem(call);
     bool is_complete = listing_pump(listing, &call->reply, LISTING_FIRST_CHUNK);
     if (is_complete)
         listing_free(listing);
@@ -241,15 +236,10 @@ enum command_outcome command_zone(struct command_call *call)
     struct buf records = {0};
     if (publish_static_text(p, &apex, &next, &records) != 0)
         return command_fail(call, ERR_BADARG, "this server has no domain \"%.120s\"", call->argv[1].text);
-    const char *text = buf_cstr(&records);
-    if (records.failed) {
-        buf_fini(&records);
-        return command_fail_nomem(call);
-    }
     struct resp_backend backend;
     struct writer *w = resp_backend_init(&backend, &call->reply);
     writer_open_map(w, NULL);
-    writer_text(w, "records", text);
+    writer_text(w, "records", buf_cstr(&records));
     writer_number(w, "cursor", next != 0 ? (version << 32 | next) : 0);
     writer_text(w, "ptr_domain", reverse_is_arpa(apex.wire, apex.len) ? publish_ptr_domain(p) : NULL);
     writer_close_map(w);

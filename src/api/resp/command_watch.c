@@ -49,17 +49,17 @@ static bool parse_watch(struct command_call *call, struct watch_args *out)
     return true;
 }
 
-/* Creates a watch of registry changes or, for EVENTS and AUDIT, of the event history. Returns 0 or ERR_NOMEM. */
-static int create_watch(const struct command_call *call, const struct watch_args *args, struct watch **out)
+/* Creates a watch of registry changes or, for EVENTS and AUDIT, of the event history. */
+static struct watch *create_watch(const struct command_call *call, const struct watch_args *args)
 {
     const struct render_context context = command_context(call);
     struct event_cursor events;
 
     if (!args->is_events)
-        return watch_new(call->server, &call->client->access, args->service, args->has_from ? &args->from : NULL, out);
+        return watch_new(call->server, &call->client->access, args->service, args->has_from ? &args->from : NULL);
     event_cursor_init(&events, args->service, args->is_audit);
     event_cursor_resume(&events, &context, args->from);
-    return watch_new_events(&events, out);
+    return watch_new_events(&events);
 }
 
 /* WATCH: starts to stream changes or events on this connection, and replies with OK. A second WATCH replaces the
@@ -67,7 +67,6 @@ static int create_watch(const struct command_call *call, const struct watch_args
 enum command_outcome command_watch(struct command_call *call)
 {
     struct watch_args args;
-    struct watch *watch;
 
     if (!parse_watch(call, &args))
         return COMMAND_REPLIED;
@@ -77,8 +76,7 @@ enum command_outcome command_watch(struct command_call *call)
         return command_fail(
             call, ERR_BADARG,
             "cannot WATCH on a connection with subscriptions; use another connection, or UNSUBSCRIBE first");
-    if (create_watch(call, &args, &watch) != 0)
-        return command_fail_nomem(call);
+    struct watch *watch = create_watch(call, &args); /* before the old one is freed, so that their addresses differ */
     watch_free(call->client->watch);
     call->client->watch = watch;
     return command_ok(call);
@@ -130,26 +128,22 @@ static void confirm(struct command_call *call, const char *kind, const char *cha
     resp_int(&call->reply, w == NULL ? 0 : watch_n_channels(w));
 }
 
-/* Subscribes to each argument and confirms it. All names are validated first, but if the subscription limit is reached
- * or memory runs out, the earlier subscriptions remain. */
+/* Subscribes to each argument and confirms it. All names are validated first, but if the subscription limit is reached,
+ * the earlier subscriptions remain. */
 static enum command_outcome subscribe(struct command_call *call, bool is_pattern)
 {
     struct command_client *c = call->client;
 
     if (!may_subscribe(call, is_pattern))
         return COMMAND_REPLIED;
-    if (c->watch == NULL) {
-        if (watch_new_subscription(call->server, &c->watch) != 0)
-            return command_fail_nomem(call);
-    } else if (!watch_is_subscription(c->watch)) {
+    if (c->watch == NULL)
+        c->watch = watch_new_subscription(call->server);
+    else if (!watch_is_subscription(c->watch))
         return command_fail(call, ERR_BADARG, "cannot subscribe while WATCH is active; use another connection");
-    }
     for (size_t i = 1; i < call->argc; i++) {
         int rc = watch_subscribe(c->watch, call->argv[i].text, is_pattern);
-        if (rc == ERR_LIMIT)
-            return command_fail(call, rc, "too many subscriptions: at most %d per connection", WATCH_CHANNELS_MAX);
         if (rc != 0)
-            return command_fail_nomem(call);
+            return command_fail(call, rc, "too many subscriptions: at most %d per connection", WATCH_CHANNELS_MAX);
         confirm(call, is_pattern ? "psubscribe" : "subscribe", call->argv[i].text);
     }
     return COMMAND_REPLIED;

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "api/resp/resp_backend.h"
+#include "base/xalloc.h"
 #include "nameserver/publish/virtual.h"
 
 #define SKIPS_MAX 4096 /* steps without output per call of listing_pump */
@@ -141,10 +142,8 @@ static enum step step_events(struct listing *l, struct writer *w)
 /* Creates a listing whose cursor starts in the service `first`, or before all services if it is NULL. */
 static struct listing *listing_new(const struct render_context *context, step_fn *step, struct service *first)
 {
-    struct listing *l = malloc(sizeof(*l));
+    struct listing *l = xmalloc(sizeof(*l));
 
-    if (l == NULL)
-        return NULL;
     *l = (struct listing){.step = step, .context = *context};
     registry_walk(context->registry, first, &l->cursor);
     return l;
@@ -170,8 +169,6 @@ struct listing *listing_of_services(const struct render_context *context)
     struct listing *l = listing_new(context, step_services, NULL);
     struct registry_counts counts;
 
-    if (l == NULL)
-        return NULL;
     registry_counts(context->registry, &counts);
     bool may_read_all = may_read(l, NULL);
     l->remaining = may_read_all ? counts.services : count_items(l);
@@ -183,7 +180,7 @@ struct listing *listing_of_instances(const struct render_context *context, const
     struct service *s = registry_service(context->registry, service);
     struct listing *l = listing_new(context, step_instances, s);
 
-    if (l != NULL && s != NULL)
+    if (s != NULL)
         l->remaining = s->n_registered;
     return l;
 }
@@ -192,8 +189,6 @@ struct listing *listing_of_host(const struct render_context *context, const stru
 {
     struct listing *l = listing_new(context, step_host, NULL);
 
-    if (l == NULL)
-        return NULL;
     l->host = *host;
     l->remaining = count_items(l);
     return l;
@@ -203,8 +198,6 @@ struct listing *listing_of_agent(const struct render_context *context, const cha
 {
     struct listing *l = listing_new(context, step_host, NULL);
 
-    if (l == NULL)
-        return NULL;
     strcpy(l->id_suffix, id_suffix);
     l->remaining = count_items(l);
     return l;
@@ -214,8 +207,6 @@ struct listing *listing_of_overrides(const struct render_context *context, const
 {
     struct listing *l = listing_new(context, step_overrides, NULL);
 
-    if (l == NULL)
-        return NULL;
     if (service != NULL)
         label_fold(service, l->service);
     l->remaining = count_items(l);
@@ -227,8 +218,6 @@ struct listing *listing_of_virtuals(const struct render_context *context, const 
 {
     struct listing *l = listing_new(context, step_virtuals, NULL);
 
-    if (l == NULL)
-        return NULL;
     if (service != NULL)
         label_fold(service, l->service);
     l->client = client;
@@ -241,8 +230,6 @@ struct listing *listing_of_events(const struct render_context *context, const st
 {
     struct listing *l = listing_new(context, step_events, NULL);
 
-    if (l == NULL)
-        return NULL;
     l->events = *events;
     l->remaining = event_cursor_seek_latest(&l->events, context, count);
     return l;

@@ -16,23 +16,23 @@
 /* A listing copies its render context, and borrows what that points to. */
 struct listing;
 
-/* Creates a listing of the services that the client may read. Returns NULL if out of memory. */
+/* Creates a listing of the services that the client may read. */
 struct listing *listing_of_services(const struct render_context *context);
 /* Creates a listing of a service's instances, which is empty for an unknown service. The caller checks the client's
- * rights. Returns NULL if out of memory. */
+ * rights. */
 struct listing *listing_of_instances(const struct render_context *context, const char *service);
-/* Creates a listing of the instances on `host` that the client may read. Returns NULL if out of memory. */
+/* Creates a listing of the instances on `host` that the client may read. */
 struct listing *listing_of_host(const struct render_context *context, const struct override_host *host);
 /* The same for the instances whose ID ends with a hyphen and `id_suffix`, which must be valid as an instance ID. */
 struct listing *listing_of_agent(const struct render_context *context, const char *id_suffix);
 /* Creates a listing of the readable overrides of `service` and its instances, or of all readable overrides and host
- * drains if it is NULL. Returns NULL if out of memory. */
+ * drains if it is NULL. */
 struct listing *listing_of_overrides(const struct render_context *context, const char *service);
-/* Creates a listing of the latest `count` events of a new cursor, which is copied. Returns NULL if out of memory. */
+/* Creates a listing of the latest `count` events of a new cursor, which is copied. */
 struct listing *listing_of_events(const struct render_context *context, const struct event_cursor *events,
                                   uint64_t count);
 /* Creates a listing of the readable virtual addresses of `service`, or of all if it is NULL, with their targets for
- * `client`, which it borrows. Returns NULL if out of memory. */
+ * `client`, which it borrows. */
 struct listing *listing_of_virtuals(const struct render_context *context, const char *service,
                                     const struct command_client *client);
 void listing_free(struct listing *l); /* call before freeing the registry; accepts NULL */

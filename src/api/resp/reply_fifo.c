@@ -3,8 +3,8 @@
  * In the common case, a stream of renewals, requests complete in order and each reply is written straight to the output
  * without copying or allocating. A reply that completes early is buffered in its slot.
  *
- * If the ring cannot grow, the request is not run. If a reply cannot be buffered, the client could no longer match
- * replies to requests, so the connection must close. */
+ * If a reply is too long to be buffered, the client could no longer match replies to requests, so the connection must
+ * close. */
 #include "api/resp/reply_fifo.h"
 
 #include <stdlib.h>
@@ -12,6 +12,7 @@
 
 #include "base/must.h"
 #include "api/resp/command.h"
+#include "base/xalloc.h"
 
 #define CAP_MIN   16
 #define REPLY_MAX 1024 /* maximum size of the reply to a write command, in bytes */
@@ -42,56 +43,44 @@ void reply_fifo_fini(struct reply_fifo *f)
 }
 
 /* Doubles the ring if it is full, repositioning the slots by sequence number. */
-static int grow_if_full(struct reply_fifo *f)
+static void grow_if_full(struct reply_fifo *f)
 {
     struct reply_fifo larger = {
         .cap = f->cap == 0 ? CAP_MIN : f->cap * 2, .head = f->head, .tail = f->tail, .buffered = f->buffered};
 
     if (f->tail - f->head < f->cap)
-        return 0;
-    larger.slots = calloc(larger.cap, sizeof(*larger.slots));
-    if (larger.slots == NULL)
-        return ERR_NOMEM;
+        return;
+    larger.slots = xcalloc(larger.cap, sizeof(*larger.slots));
     for (uint32_t seq = f->head; seq != f->tail; seq++)
         *slot(&larger, seq) = *slot(f, seq);
     free(f->slots);
     *f = larger;
-    return 0;
 }
 
-int reply_fifo_push(struct reply_fifo *f, enum event_type type, uint32_t *seq)
+uint32_t reply_fifo_push(struct reply_fifo *f, enum event_type type)
 {
+    uint32_t seq = f->tail & SEQ_MASK;
+
     must(reply_fifo_len(f) < REPLY_FIFO_MAX);
-    if (grow_if_full(f) != 0)
-        return ERR_NOMEM;
-    *seq = f->tail & SEQ_MASK;
+    grow_if_full(f);
     *slot(f, f->tail++) = (struct reply_slot){.type = (uint8_t)type};
-    return 0;
+    return seq;
 }
 
 /* Completes a slot with a copy of an encoded reply. */
-static int buffer_bytes(struct reply_fifo *f, struct reply_slot *s, const void *data, size_t len)
+static void buffer_bytes(struct reply_fifo *f, struct reply_slot *s, const void *data, size_t len)
 {
-    char *text = malloc(len > 0 ? len : 1);
-
-    if (text == NULL)
-        return ERR_NOMEM;
-    memcpy(text, data, len);
-    s->text = text;
+    s->text = xmalloc(len);
+    memcpy(s->text, data, len);
     s->len = (uint32_t)len;
     f->buffered += len;
-    return 0;
 }
 
-int reply_fifo_push_ready(struct reply_fifo *f, const void *data, size_t len)
+void reply_fifo_push_ready(struct reply_fifo *f, const void *data, size_t len)
 {
     must(reply_fifo_len(f) < REPLY_FIFO_MAX);
-    if (grow_if_full(f) != 0)
-        return ERR_NOMEM;
-    if (buffer_bytes(f, slot(f, f->tail), data, len) != 0)
-        return ERR_NOMEM;
-    f->tail++;
-    return 0;
+    grow_if_full(f);
+    buffer_bytes(f, slot(f, f->tail++), data, len);
 }
 
 /* Writes the buffered replies at the head of the queue and removes them, up to the first request that is still
@@ -108,20 +97,20 @@ static void write_ready(struct reply_fifo *f, struct resp_writer *out)
 }
 
 /* Encodes a reply that is ready before its turn, and stores it in its slot. `out` only supplies the RESP version.
- * Returns 0, or ERR_NOMEM if memory runs out or the reply exceeds REPLY_MAX. */
+ * Returns 0, or ERR_SPACE if the reply exceeds REPLY_MAX. */
 static int buffer_reply(struct reply_fifo *f, struct reply_slot *s, const struct effect *reply,
                         const struct resp_writer *out)
 {
     struct buf text;
     struct resp_writer w = {.out = &text, .is_resp3 = out->is_resp3};
-    int r = ERR_NOMEM;
 
     buf_init(&text, REPLY_MAX);
     command_reply((enum event_type)s->type, reply, &w);
-    if (!text.failed)
-        r = buffer_bytes(f, s, text.data, text.len);
+    int rc = text.failed ? ERR_SPACE : 0;
+    if (rc == 0)
+        buffer_bytes(f, s, text.data, text.len);
     buf_fini(&text);
-    return r;
+    return rc;
 }
 
 /* Sets *ahead to the distance of request `seq` from the head. Returns false if that request is not pending. */
@@ -131,16 +120,14 @@ static bool find_pending(const struct reply_fifo *f, uint32_t seq, uint32_t *ahe
     return *ahead < f->tail - f->head && slot(f, f->head + *ahead)->text == NULL;
 }
 
-int reply_fifo_fill_ready(struct reply_fifo *f, uint32_t seq, const void *data, size_t len, struct resp_writer *out)
+void reply_fifo_fill_ready(struct reply_fifo *f, uint32_t seq, const void *data, size_t len, struct resp_writer *out)
 {
     uint32_t ahead;
 
     if (!find_pending(f, seq, &ahead))
-        return 0;
-    if (buffer_bytes(f, slot(f, f->head + ahead), data, len) != 0)
-        return ERR_NOMEM;
+        return;
+    buffer_bytes(f, slot(f, f->head + ahead), data, len);
     write_ready(f, out);
-    return 0;
 }
 
 int reply_fifo_fill(struct reply_fifo *f, uint32_t seq, const struct effect *reply, struct resp_writer *out)

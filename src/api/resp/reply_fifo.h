@@ -40,17 +40,17 @@ static inline uint32_t reply_fifo_len(const struct reply_fifo *f) /* Counts the 
     return f->tail - f->head;
 }
 
-/* Reserves a slot for the reply to an event and sets *seq. The queue must not be full. Returns 0 or ERR_NOMEM. */
-int reply_fifo_push(struct reply_fifo *f, enum event_type type, uint32_t *seq) MUST_CHECK;
-/* Queues a copy of an encoded reply behind the pending ones. The queue must not be full. Returns 0 or ERR_NOMEM. */
-int reply_fifo_push_ready(struct reply_fifo *f, const void *data, size_t len) MUST_CHECK;
+/* Reserves a slot for the reply to an event and returns its sequence number. The queue must not be full. */
+uint32_t reply_fifo_push(struct reply_fifo *f, enum event_type type);
+/* Queues a copy of an encoded reply behind the pending ones. The queue must not be full. */
+void reply_fifo_push_ready(struct reply_fifo *f, const void *data, size_t len);
 /* Completes request `seq`; an unknown `seq` is ignored. At the head of the queue, the reply and any completed replies
- * after it are written to `out`. Otherwise it is buffered. On ERR_NOMEM, the caller must close the connection. */
+ * after it are written to `out`. Otherwise it is buffered. Returns 0, or ERR_SPACE if it is too long for that; the
+ * caller must then close the connection. */
 int reply_fifo_fill(struct reply_fifo *f, uint32_t seq, const struct effect *reply, struct resp_writer *out) MUST_CHECK;
 
 /* Completes request `seq` with a copy of an encoded reply; an unknown `seq` is ignored. Then writes the completed
- * replies at the head of the queue to `out`. On ERR_NOMEM, the caller must close the connection. */
-int reply_fifo_fill_ready(struct reply_fifo *f, uint32_t seq, const void *data, size_t len,
-                          struct resp_writer *out) MUST_CHECK;
+ * replies at the head of the queue to `out`. */
+void reply_fifo_fill_ready(struct reply_fifo *f, uint32_t seq, const void *data, size_t len, struct resp_writer *out);
 
 #endif

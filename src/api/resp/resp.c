@@ -205,8 +205,6 @@ static int split_line(const char *line, size_t len, struct resp_request *rq, str
 
     buf_reset(&rq->unquoted);
     to = (char *)buf_reserve(&rq->unquoted, len + 1); /* enough, as each NUL but the last replaces a separator */
-    if (to == NULL)
-        return err_set_code(e, ERR_NOMEM);
     for (;;) {
         char *word = to;
         while (s < end && is_space(*s))

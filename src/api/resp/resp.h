@@ -44,7 +44,7 @@ void resp_request_fini(struct resp_request *rq); /* Frees the request's storage,
 /* Parses one request of at most `max` bytes. Does not modify `data`, so the request can be parsed again. Returns:
  * - 0 if it is complete. The arguments point into `data` or rq->unquoted.
  * - ERR_MORE if it is incomplete. `p` records the progress.
- * - ERR_BADARG, ERR_LIMIT or ERR_NOMEM with rq->consumed > 0 if it failed but can be skipped.
+ * - ERR_BADARG or ERR_LIMIT with rq->consumed > 0 if it failed but can be skipped.
  * - ERR_FORMAT or ERR_LIMIT with rq->consumed == 0 for a framing error. The caller must reply and disconnect. */
 int resp_parse(struct resp_progress *p, char *data, size_t len, size_t max, struct resp_request *rq,
                struct err *e) MUST_CHECK;

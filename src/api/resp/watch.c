@@ -9,6 +9,7 @@
 #include "base/array.h"
 #include "api/resp/resp_backend.h"
 #include "api/render/change_cursor.h"
+#include "base/xalloc.h"
 
 #define JSON_MAX 4096 /* bytes; enough for one change, whose names, address and check tags have bounded lengths */
 
@@ -33,49 +34,38 @@ struct watch {
 
 static struct watch *allocate(enum watch_kind kind, const char *service, uint64_t revision)
 {
-    struct watch *w = calloc(1, sizeof(*w));
+    struct watch *w = xcalloc(1, sizeof(*w));
 
-    if (w == NULL)
-        return NULL;
     w->kind = kind;
     change_cursor_init(&w->changes, service, revision);
     return w;
 }
 
-int watch_new(const struct command_server *s, const struct access_client *client, const char *service,
-              const uint64_t *from, struct watch **out)
+struct watch *watch_new(const struct command_server *s, const struct access_client *client, const char *service,
+                        const uint64_t *from)
 {
     bool wants_to_resume = from != NULL && *from <= registry_revision(s->registry);
     struct watch *w = allocate(WATCH_CHANGES, service, wants_to_resume ? *from : 0);
 
-    if (w == NULL)
-        return ERR_NOMEM;
     if (!wants_to_resume || watch_is_lost(w, s, client))
         change_cursor_snapshot(&w->changes, s->registry);
-    *out = w;
-    return 0;
+    return w;
 }
 
-int watch_new_events(const struct event_cursor *events, struct watch **out)
+struct watch *watch_new_events(const struct event_cursor *events)
 {
     struct watch *w = allocate(WATCH_EVENTS, NULL, 0);
 
-    if (w == NULL)
-        return ERR_NOMEM;
     w->events = *events;
-    *out = w;
-    return 0;
+    return w;
 }
 
-int watch_new_subscription(const struct command_server *s, struct watch **out)
+struct watch *watch_new_subscription(const struct command_server *s)
 {
     struct watch *w = allocate(WATCH_SUBSCRIPTION, NULL, registry_revision(s->registry));
 
-    if (w == NULL)
-        return ERR_NOMEM;
     w->changes.phase = CHANGE_PHASE_LIVE; /* Pub/Sub has no "live" frame. */
-    *out = w;
-    return 0;
+    return w;
 }
 
 void watch_free(struct watch *w)
@@ -119,13 +109,8 @@ int watch_subscribe(struct watch *w, const char *name, bool is_pattern)
         return 0;
     if (w->n_channels == WATCH_CHANNELS_MAX)
         return ERR_LIMIT;
-    struct subscription *channels = array_reserve(w->channels, sizeof(*channels), w->n_channels, &w->cap, 4);
-    if (channels == NULL)
-        return ERR_NOMEM;
-    w->channels = channels;
-    char *text = malloc(2 * len); /* holds the name and then its normalized form */
-    if (text == NULL)
-        return ERR_NOMEM;
+    w->channels = array_reserve(w->channels, sizeof(*w->channels), w->n_channels, &w->cap, 4);
+    char *text = xmalloc(2 * len); /* holds the name and then its normalized form */
     memcpy(text, name, len);
     w->channels[w->n_channels++] =
         (struct subscription){.name = text, .folded = label_fold(name, text + len), .is_pattern = is_pattern};

@@ -16,18 +16,18 @@
 struct watch;
 
 /* Watches `service`, or all services if it is NULL. Resumes after revision *from, or starts with a snapshot if `from`
- * is NULL or the change log lacks a later change that the client would see. Returns 0 or ERR_NOMEM. */
-int watch_new(const struct command_server *s, const struct access_client *client, const char *service,
-              const uint64_t *from, struct watch **out) MUST_CHECK;
-/* Watches the events after the position of `events`, which is copied. Returns 0 or ERR_NOMEM. */
-int watch_new_events(const struct event_cursor *events, struct watch **out) MUST_CHECK;
-/* Creates a Pub/Sub watch without channels, starting at the current revision. Returns 0 or ERR_NOMEM. */
-int watch_new_subscription(const struct command_server *s, struct watch **out) MUST_CHECK;
+ * is NULL or the change log lacks a later change that the client would see. */
+struct watch *watch_new(const struct command_server *s, const struct access_client *client, const char *service,
+                        const uint64_t *from);
+/* Watches the events after the position of `events`, which is copied. */
+struct watch *watch_new_events(const struct event_cursor *events);
+/* Creates a Pub/Sub watch without channels, starting at the current revision. */
+struct watch *watch_new_subscription(const struct command_server *s);
 void watch_free(struct watch *w);                  /* call before freeing the registry; accepts NULL */
 bool watch_is_subscription(const struct watch *w); /* returns false if `w` is NULL */
 
 /* Subscribes to a service, to "*" for all services, or with `is_pattern` to a glob pattern. A duplicate is ignored.
- * Returns 0, ERR_LIMIT (more than WATCH_CHANNELS_MAX) or ERR_NOMEM. */
+ * Returns 0, or ERR_LIMIT for more than WATCH_CHANNELS_MAX. */
 int watch_subscribe(struct watch *w, const char *name, bool is_pattern) MUST_CHECK;
 void watch_unsubscribe(struct watch *w, const char *name, bool is_pattern);
 size_t watch_n_channels(const struct watch *w);

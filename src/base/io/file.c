@@ -12,6 +12,7 @@
 
 #include "base/io/clock.h"
 #include "base/minmax.h"
+#include "base/must.h"
 
 #define READ_FLAGS (O_RDONLY | O_CLOEXEC | O_NOCTTY)
 #define READ_BYTES 16384
@@ -39,13 +40,10 @@ static int expect_end(int fd)
 int file_read_fd(int fd, struct buf *out)
 {
     size_t limit = out->limit != 0 ? out->limit : SIZE_MAX;
+    must(!out->failed);
     while (out->len < limit) {
         size_t room = MIN(READ_BYTES, limit - out->len);
         uint8_t *end = buf_reserve(out, room);
-        if (end == NULL) {
-            errno = ENOMEM;
-            return ERR_NOMEM;
-        }
         ssize_t n = read_some(fd, end, room);
         if (n <= 0)
             return n == 0 ? 0 : ERR_IO;

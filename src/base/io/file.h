@@ -6,7 +6,7 @@
 
 #include "base/buf.h"
 
-/* Appends a whole file to `out`. Returns 0, ERR_IO, ERR_NOMEM, or ERR_LIMIT if it exceeds the buffer's limit. */
+/* Appends a whole file to `out`. Returns 0, ERR_IO, or ERR_LIMIT if it exceeds the buffer's limit. */
 int file_read(const char *path, struct buf *out) MUST_CHECK;
 /* Like file_read, for the rest of an open file. It copies the contents nowhere else unless `out` has to grow. */
 int file_read_fd(int fd, struct buf *out) MUST_CHECK;

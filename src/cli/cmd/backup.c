@@ -89,7 +89,7 @@ static int write_head(struct client *c, const struct server_info *info, struct b
     if (rc != 0)
         return rc;
     *has_private = out->len > public_len;
-    xbuf_cstr(out); /* terminates the data */
+    buf_cstr(out); /* terminates the data */
     return 0;
 }
 

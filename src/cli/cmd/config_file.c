@@ -114,7 +114,7 @@ static int read_line(struct file_filter *r, char *line, size_t len, struct err *
         line += strlen(byte_order_mark);
     int rc = append_line(r, line + strspn(line, SPACES), e);
     buf_putc(r->out, '\n');
-    if (rc == 0 && (r->out->failed || r->out->len > TEXT_MAX))
+    if (rc == 0 && r->out->len > TEXT_MAX)
         return err_set(e, ERR_LIMIT, "%s is too large for shared settings", r->path);
     return rc;
 }

@@ -277,7 +277,6 @@ static int restore_private(struct restore *r, struct client *c)
                                           .is_forced = r->is_forced,
                                           .skips_missing = r->is_same_registry && !r->includes_deregistered};
     int status = private_settings_restore(&r->private, c);
-    xbuf_check(&r->private.report);
     return status;
 }
 

@@ -219,7 +219,7 @@ static int create(struct cli *cli, const struct args *a, struct token_args *args
     struct buf rights = {0};
     for (int i = 2; i < a->n_operands; i++)
         buf_printf(&rights, "%s%s", i > 2 ? " " : "", a->operands[i]);
-    args->rights = xbuf_cstr(&rights);
+    args->rights = buf_cstr(&rights);
     int status = confirm_demotion(cli, args);
     if (status == CLI_OK)
         status = token_create(cli, args);
@@ -239,7 +239,7 @@ static int add_right(struct cli *cli, const char *name, const struct reply *toke
         if (strcmp(word, right) != 0)
             buf_printf(&all, "%s ", word);
     buf_puts(&all, right);
-    const char *const argv[] = {"TOKEN", "REPLACE", name, reply_field_text(token, "hash", ""), xbuf_cstr(&all)};
+    const char *const argv[] = {"TOKEN", "REPLACE", name, reply_field_text(token, "hash", ""), buf_cstr(&all)};
     struct reply reply;
     int status = cli_request(cli, argv, 5, REPLY_TEXT, &reply);
     if (status == CLI_OK) {

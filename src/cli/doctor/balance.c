@@ -135,7 +135,7 @@ static void sample_lookups(struct balance *b)
 {
     struct buf lines;
     doctor_resolve(b->d, b->d->service, true, &lines);
-    xbuf_cstr(&lines); /* terminates the data */
+    buf_cstr(&lines); /* terminates the data */
     shares_clear(&b->shares, SHARES_LOOKUPS);
     char *line = NULL;
     char *rest = NULL;

@@ -31,7 +31,7 @@ struct dns_response {
 int dns_query(const struct dns_query *q, struct dns_response *out, struct err *e) MUST_CHECK;
 void dns_response_fini(struct dns_response *r);
 /* Returns the first RDATA field of the first matching record in the answer section, in presentation format. The caller
- * frees it. Returns NULL if there is no such record or memory runs out. */
+ * frees it. Returns NULL if there is no such record or ldns fails. */
 char *dns_response_find(const struct dns_response *r, uint16_t type, uint16_t class);
 /* Appends the addresses of the A and AAAA records in all sections, one per line. */
 void dns_response_addresses(const struct dns_response *r, struct buf *out);

@@ -186,9 +186,7 @@ void doctor_report(struct doctor *d, enum doctor_state state, const char *fmt, .
         write_json(d, state, message, &fix, &out);
     else
         write_text(d, state, message, &fix, &out);
-    if (d->advice.failed)
-        d->has_output_failed = true;
-    else if (!screen_print(&out))
+    if (!screen_print(&out))
         d->has_output_failed = true;
     buf_fini(&out);
     buf_reset(&d->advice);

@@ -57,7 +57,7 @@ static void repeat_checks_of_enable(struct doctor *d)
     struct buf output = {0};
     FILE *f = popen("/proc/$PPID/exe resolver check 2>&1 </dev/null", "re");
     if (f != NULL && file_read_fd(fileno(f), &output) == 0) {
-        xbuf_cstr(&output);
+        buf_cstr(&output);
         report_findings(d, (char *)output.data);
     } else {
         doctor_report(d, DOCTOR_WARNING, "cannot run `rollcall resolver check`");

@@ -220,7 +220,7 @@ static bool check_lookup(struct doctor *d, const char *name, struct buf *expecte
     struct buf resolved;
     doctor_resolve(d, name, false, &resolved);
     buf_putc(&resolved, '\n');
-    xbuf_cstr(&resolved); /* terminates the data */
+    buf_cstr(&resolved); /* terminates the data */
     const char *unexpected = find_unexpected(d, (char *)resolved.data, expected);
     if (unexpected == NULL)
         doctor_report(d, DOCTOR_OK, "the system resolver resolves %s: %s", name, (const char *)resolved.data);

@@ -83,7 +83,7 @@ static const char *list_separator(const char *setting)
 static const char *fill_servers(const char *at, size_t line_start, const struct snippet_values *v, struct buf *out)
 {
     char new_line[SETTING_MAX]; /* a newline and the current line up to the address */
-    snprintf(new_line, sizeof(new_line), "\n%s", xbuf_cstr(out) + line_start);
+    snprintf(new_line, sizeof(new_line), "\n%s", buf_cstr(out) + line_start);
     const char *setting = new_line + strspn(new_line, "\n ");
     const char *rest = fill_address(at, &v->servers[0], out);
     bool is_comment = setting[0] == '#' || setting[0] == '/' || setting[0] == '-';

@@ -225,8 +225,6 @@ int catalog_parse(const struct reply *map, bool resolves_hosts, unsigned ordinal
     collect(p, map, resolves_hosts, ordinal);
     int rc = spec_new(&p->in, &no_limits, &out->spec, &cause);
     free(p);
-    if (rc == ERR_NOMEM)
-        exit_out_of_memory();
     if (rc != 0)
         return err_set(e, ERR_FORMAT, "invalid instance \"%.64s\": %s", reply_field_text(map, "id", ""), cause.text);
     out->state = state_of(reply_field_text(map, "state", ""));
@@ -320,7 +318,7 @@ static int add_copy(const struct reply *item, unsigned ordinal, const char *serv
         catalog_instance_fini(&i);
         return 0;
     }
-    into->items = xcheck(array_reserve(into->items, sizeof(i), into->n, &into->cap, 64));
+    into->items = array_reserve(into->items, sizeof(i), into->n, &into->cap, 64);
     into->items[into->n++] = i;
     return 0;
 }
@@ -393,7 +391,7 @@ static int names_put(struct name_list *names, const char *name, struct err *e)
     int rc = stored_service_name_check(name, e);
     if (rc != 0)
         return ERR_FORMAT;
-    names->items = xcheck(array_reserve(names->items, sizeof(*names->items), names->n, &names->cap, 256));
+    names->items = array_reserve(names->items, sizeof(*names->items), names->n, &names->cap, 256);
     names->items[names->n++] = xstrdup(name);
     return 0;
 }

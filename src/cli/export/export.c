@@ -97,8 +97,6 @@ static int write_service(void *arg, const struct catalog_service *s, struct err 
     job->n_without_port = 0;
     count_served(job, s);
     job->x->format->service(&job->run, s);
-    xbuf_check(&job->text);
-    xbuf_check(&job->warnings);
     output_write(&job->output, job->text.data, job->text.len);
     buf_reset(&job->text);
     if (job->run.n_instances < job->x->expected)
@@ -227,7 +225,6 @@ static int write_text(struct export_job *job, struct client *c, struct err *e)
     screen_progress(job->x->expected, job->x->expected); /* finish the display even if the actual count differs */
     if (format->end != NULL)
         format->end(&job->run);
-    xbuf_check(&job->text);
     output_write(&job->output, job->text.data, job->text.len);
     return 0;
 }
@@ -244,7 +241,6 @@ static int write_rules(struct export_job *job, struct client *c, struct err *e)
     for (size_t i = 0; i < t->n; i++)
         job->run.n_instances += t->entries[i].n_targets;
     nftables_write_table(t, &job->text);
-    xbuf_check(&job->text);
     output_write(&job->output, job->text.data, job->text.len);
     return 0;
 }

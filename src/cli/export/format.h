@@ -47,7 +47,7 @@ struct format {
     bool is_full_dump;   /* exports all instances as registered; other formats export only served ones by default */
     bool needs_unserved; /* also receives the instances that are not served, whatever is_all says */
     void (*begin)(struct format_run *f); /* writes the file header; may be NULL */
-    /* Writes one service, which may have no instances. Sets f->out->failed if out of memory. */
+    /* Writes one service, which may have no instances. */
     void (*service)(struct format_run *f, const struct catalog_service *s);
     void (*end)(struct format_run *f);
 };

@@ -24,7 +24,6 @@ static void write_tags(struct format_run *f, const struct instance_spec *spec)
     for (size_t i = 0; i < spec->n_tags; i++)
         buf_printf(&tags, "%s,", spec->more->tags[i]);
     write_label(f, "tags", buf_cstr(&tags));
-    f->out->failed |= tags.failed;
     buf_fini(&tags);
 }
 

@@ -393,7 +393,7 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
 /* Removes the lines from offset `start` on that static records hide or replace. */
 static void drop_hidden(struct format_run *f, size_t start)
 {
-    const char *line = xbuf_cstr(f->out) + start;
+    const char *line = buf_cstr(f->out) + start;
     f->out->len = start;
     while (*line != '\0') {
         char owner[OWNER_MAX], type[sizeof("CNAME")];

@@ -34,7 +34,7 @@ static bool has_key(const struct static_records *r, const char *key)
 
 static void add_key(struct static_records *r, const char *key)
 {
-    r->keys = xcheck(array_reserve(r->keys, sizeof(*r->keys), r->n_keys, &r->cap_keys, 64));
+    r->keys = array_reserve(r->keys, sizeof(*r->keys), r->n_keys, &r->cap_keys, 64);
     r->keys[r->n_keys++] = xstrdup(key);
 }
 
@@ -95,8 +95,6 @@ int static_records_read(struct client *c, const char *domain, struct static_reco
     do {
         rc = read_page(c, domain, &cursor, out, e);
     } while (rc == 0 && cursor != 0);
-    xbuf_check(&out->text);
-    xbuf_check(&out->apex_ns);
     if (out->n_keys > 0)
         qsort(out->keys, out->n_keys, sizeof(*out->keys), cstr_compare_items);
     return rc;

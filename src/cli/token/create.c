@@ -85,7 +85,6 @@ static int confirm_closing(const struct creation *c, const struct reply *state)
     struct buf text = {0};
     write_locked_out(c, state, &text);
     int status = CLI_OK;
-    xbuf_check(&text);
     if (text.len > 0) {
         fputs("Once the server has a token, it refuses every client that has none.\n", stderr);
         screen_print_to(stderr, &text);

@@ -130,7 +130,7 @@ int token_file_append(const struct cli *cli, const char *path, const char *name,
     struct err e;
     struct buf line = {0};
     buf_printf(&line, "%s %s %s", name, secret, rights);
-    const struct access_sources from = {.path = "new token", .text = xbuf_cstr(&line), .len = line.len};
+    const struct access_sources from = {.path = "new token", .text = buf_cstr(&line), .len = line.len};
     int status;
     if (access_tokens_new(&from, &parsed, &e) != 0)
         status = cli_usage(cli, "%s", e.text);

@@ -77,7 +77,7 @@ static void print_item(const struct reply *item)
         else
             screen_text(&line, reply_text(value, "?"));
     }
-    fprintf(stderr, "%s\n", xbuf_cstr(&line));
+    fprintf(stderr, "%s\n", buf_cstr(&line));
     buf_fini(&line);
 }
 
@@ -192,7 +192,6 @@ int token_list_grants(struct cli *cli, const struct token_args *args, bool was_a
     g.is_admin = was_admin || has_valid_admin(&tokens, args->name);
     add_grants(&g, &tokens, "token", token_line);
     add_grants(&g, reply_field_list(&settings, "options"), "setting", setting_line);
-    xbuf_check(&g.text);
     if (g.text.len > 0) {
         cli_fail(CLI_OK,
                  "the token \"%s\" or another former admin has written these, and --purge keeps them:", args->name);

@@ -52,7 +52,7 @@ static void review_init(struct review *r, bool is_pending)
         report_once(&r->watch->has_conntrack_failed, &e, "existing connections do not follow a failover");
         buf_reset(&r->listing);
     }
-    r->all = (const void *)xbuf_cstr(&r->listing);
+    r->all = (const void *)buf_cstr(&r->listing);
     r->end = r->all + r->listing.len / sizeof(*r->all);
 }
 
@@ -102,7 +102,6 @@ static void reset_group(struct review *r, const struct tracked_connection *first
     for (const struct tracked_connection *c = first; c < r->end; c++)
         if (is_same_group(c, first))
             buf_append(&group, c, sizeof(*c));
-    xbuf_check(&group);
     if (netfilter_abort((const void *)group.data, group.len / sizeof(*first), &e) != 0)
         report_once(&r->watch->has_ss_failed, &e, "a program that waits for a reply does not notice a reset");
     netfilter_forget(first);

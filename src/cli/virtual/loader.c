@@ -30,7 +30,6 @@ static void report(bool *has_failed, int rc, const struct err *e, const char *im
 /* Loads the rules, if there are any, and empties the buffer. */
 static int load(struct rule_loader *l, struct buf *rules, struct err *e)
 {
-    xbuf_check(rules);
     if (rules->len == 0)
         return 0;
     l->is_unsaved = true;
@@ -46,7 +45,7 @@ static void load_entry(struct rule_loader *l, struct virtual_entry *v)
     struct err e = {.code = 0};
     int rc = 0;
     nftables_write_changes(l->table, v, 1, &rules);
-    char *rest = (char *)(uintptr_t)xbuf_cstr(&rules);
+    char *rest = (char *)(uintptr_t)buf_cstr(&rules);
     for (size_t n_lines = 1; rc == 0 && *rest != '\0'; n_lines++) {
         buf_printf(&piece, "%s\n", strsep(&rest, "\n"));
         if (n_lines % PIECE_LINES != 0 && *rest != '\0')
@@ -102,7 +101,6 @@ static bool is_acceptable(const struct virtual_table *t, struct virtual_entry *f
     part.entries = first;
     part.n = n;
     nftables_write_table(&part, &rules);
-    xbuf_check(&rules);
     bool is_accepted = netfilter_accepts(&rules);
     buf_fini(&rules);
     return is_accepted;
@@ -225,7 +223,6 @@ static void save(struct rule_loader *l)
     struct buf rules = {0};
     struct err e = {.code = 0};
     nftables_write_table(l->table, &rules);
-    xbuf_check(&rules);
     int rc = file_replace(l->path, rules.data, rules.len, 0666, FILE_SYNC);
     if (rc != 0)
         err_set(&e, rc, "cannot write %s: %s", l->path, strerror(errno));
@@ -243,7 +240,7 @@ int loader_start(struct rule_loader *l, struct err *e)
     l->handle = netfilter_table_handle();
     l->is_inherited = l->handle != 0;
     if (file_read(l->path, &saved) == 0) {
-        const char *text = xbuf_cstr(&saved);
+        const char *text = buf_cstr(&saved);
         l->table->has_hooks = l->is_inherited && strstr(text, " hook ") != NULL;
         virtual_restore(l->table, (char *)saved.data);
     }

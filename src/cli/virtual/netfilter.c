@@ -71,7 +71,7 @@ static int run_program(const char *const *argv, const struct buf *input, struct 
         exec_program(argv, in, out, errors);
     bool has_exited = pid > 0 && waitpid(pid, &status, 0) == pid;
     bool has_run = has_exited && read_back(out, output) && read_back(errors, &reason);
-    const char *text = has_run ? xbuf_cstr(&reason) : strerror(errno);
+    const char *text = has_run ? buf_cstr(&reason) : strerror(errno);
     if (!has_run || status != 0)
         rc = err_set(e, ERR_UNAVAILABLE, "%s failed: %.*s", argv[0], (int)strcspn(text, "\n"), text);
     discard_sigchld();
@@ -212,12 +212,11 @@ int netfilter_list(bool is_v6, bool is_pending, struct buf *out, struct err *e)
     const char *const argv[] = {"conntrack", "-L", "-f", family, "-p", "tcp", filter, NULL};
     struct buf none = {0}, listing = {0};
     int rc = run_program(argv, &none, &listing, e);
-    for (char *rest = (char *)(uintptr_t)xbuf_cstr(&listing); rc == 0 && rest != NULL;) {
+    for (char *rest = (char *)(uintptr_t)buf_cstr(&listing); rc == 0 && rest != NULL;) {
         struct tracked_connection c;
         if (parse_connection(strsep(&rest, "\n"), &c))
             buf_append(out, &c, sizeof(c));
     }
-    xbuf_check(out);
     buf_fini(&listing);
     return rc;
 }
@@ -245,7 +244,7 @@ static int abort_batch(const struct tracked_connection *all, size_t n, struct er
     for (size_t i = 0; i < n; i++)
         buf_printf(&filter, "%s( src %s and dst %s )", i > 0 ? " or " : "", ip_endpoint_text(&all[i].client, client),
                    ip_endpoint_text(&all[i].virtual, virtual));
-    const char *const argv[] = {"ss", "--kill", "--tcp", "--numeric", xbuf_cstr(&filter), NULL};
+    const char *const argv[] = {"ss", "--kill", "--tcp", "--numeric", buf_cstr(&filter), NULL};
     int rc = run_program(argv, &none, &output, e);
     buf_fini(&filter);
     buf_fini(&output);

@@ -113,7 +113,6 @@ void virtual_inspect_host(struct virtual_table *t)
     for (const struct ifaddrs *a = all; a != NULL; a = a->ifa_next)
         add_network(a, &networks);
     freeifaddrs(all);
-    xbuf_check(&networks);
     if (networks.len != t->networks.len || memcmp(buf_cstr(&networks), buf_cstr(&t->networks), networks.len) != 0)
         t->needs_full_load = true;
     buf_fini(&t->networks);
@@ -192,7 +191,7 @@ static struct virtual_entry *merge(struct virtual_table *t, const struct virtual
 {
     struct virtual_entry *v = virtual_find(t, &next->at);
     if (v == NULL) {
-        t->entries = xcheck(array_reserve(t->entries, sizeof(*v), t->n, &t->cap, 16));
+        t->entries = array_reserve(t->entries, sizeof(*v), t->n, &t->cap, 16);
         v = &t->entries[t->n++];
         *v = (struct virtual_entry){.n_targets = 0};
         t->has_hooks = true;

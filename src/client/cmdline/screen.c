@@ -129,8 +129,8 @@ void screen_cell(struct screen_table *t, const char *text)
 {
     struct buf clean = {0};
     screen_text(&clean, text);
-    t->cells = xcheck(array_reserve(t->cells, sizeof(*t->cells), t->n_cells, &t->cap, 64));
-    t->cells[t->n_cells++] = xstrdup(xbuf_cstr(&clean));
+    t->cells = array_reserve(t->cells, sizeof(*t->cells), t->n_cells, &t->cap, 64);
+    t->cells[t->n_cells++] = xstrdup(buf_cstr(&clean));
     buf_fini(&clean);
 }
 
@@ -203,7 +203,6 @@ void screen_progress(size_t n, size_t total)
 
 bool screen_print_to(FILE *to, const struct buf *text)
 {
-    xbuf_check(text);
     if (text->len > 0) {
         if (fwrite(text->data, 1, text->len, to) != text->len)
             return false;

@@ -51,7 +51,7 @@ void screen_table_end(struct screen_table *t, struct buf *out);
 void screen_table_write(const struct screen_table *t, struct buf *out);
 /* Updates an "N of TOTAL" line on stderr, but only on a terminal and for a large total. */
 void screen_progress(size_t n, size_t total);
-/* Writes a buffer to stdout and flushes it, after xbuf_check. Returns false if the write fails. */
+/* Writes a buffer to stdout and flushes it. Returns false if the write fails. */
 bool screen_print(const struct buf *text);
 /* Does the same for any stream. */
 bool screen_print_to(FILE *to, const struct buf *text);

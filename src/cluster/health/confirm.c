@@ -22,6 +22,7 @@
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "cluster/membership/messages.h"
 #include "control/core/core.h"
 #include "model/registry/registry.h"
@@ -167,24 +168,18 @@ static bool may_move(const struct confirmer *c, struct instance *i)
 }
 
 /* Queues a request that peers repeat the failed probe `ev`, and schedules the next batch. `is_early` means that the
- * failure does not make the check critical yet. If out of memory, the result is lost until the next probe. */
+ * failure does not make the check critical yet. */
 static void queue_confirmation(struct confirmer *c, struct instance *i, const struct event *ev,
                                uint64_t check_fingerprint, bool is_early)
 {
     const struct probe_result *failure = &ev->u.probe.result;
     const char *detail = cstr_or_empty(failure->detail);
     size_t summary_size = strlen(failure->summary) + 1;
-    struct confirmation *x = calloc(1, sizeof(*x) + summary_size + strlen(detail) + 1);
-    if (x == NULL)
-        return;
+    struct confirmation *x = xcalloc(1, sizeof(*x) + summary_size + strlen(detail) + 1);
     /* Repeated confirmations have a share of their own, so that new failures do not queue behind them. */
     const struct check_state *state = &i->checks->states[ev->u.probe.check];
     bool is_repeated = state->status == CHECK_CRITICAL;
     x->share = fair_get(&c->queue, spec_token(i->spec), is_repeated ? "" : ev->service);
-    if (x->share == NULL) {
-        free(x);
-        return;
-    }
     x->result = *ev;
     x->result.service = strcpy(x->service, ev->service);
     x->result.id = strcpy(x->id, ev->id);
@@ -529,12 +524,10 @@ static const struct check_spec *find_check(const struct instance *i, uint64_t ch
 }
 
 /* Reserves a slot for a peer's probe of the instance, from the fair share of its token and service. Returns that share,
- * with which fair_finish releases the slot, or NULL if the share is full or memory ran out. */
+ * with which fair_finish releases the slot, or NULL if the share is full. */
 static struct fair_share *take_slot(struct confirmer *c, const struct instance *i)
 {
     struct fair_share *share = fair_get(&c->peer_slots, spec_token(i->spec), i->service->name);
-    if (share == NULL)
-        return NULL;
     if (fair_is_full(&c->peer_slots, share)) {
         fair_put(&c->peer_slots, share);
         return NULL;
@@ -552,7 +545,7 @@ static bool is_for_suspicion(const struct peer_probe *p)
 }
 
 /* Probes the instance with the check `text`, in a slot that starts as a copy of `purpose`. Returns false if this node
- * is too busy or out of memory. */
+ * is too busy or cannot parse the check. */
 static bool start_probe(struct confirmer *c, const struct instance *i, const char *text, struct peer_probe purpose)
 {
     struct fair_share *share = take_slot(c, i);
@@ -625,8 +618,8 @@ static void on_peer_probe_done(void *arg, uint64_t probe, const struct probe_res
         send_verdict(c, p->from, &p->request, status);
     else if (status != CHECK_NONE && i != NULL && spec_same_endpoint(i->spec, p->spec))
         p->listener.on_result(p->listener.arg, i, result);
-    if (should_take_over(c, p, i, status)) /* If out of memory, the owner's next failure repeats the request. */
-        (void)!cluster_store_take_over(c->deps.store, p->service, p->spec->id);
+    if (should_take_over(c, p, i, status))
+        cluster_store_take_over(c->deps.store, p->service, p->spec->id);
     fair_finish(&c->peer_slots, p->share);
     spec_unref(p->spec);
     free(p->check);
@@ -637,9 +630,7 @@ static void on_peer_probe_done(void *arg, uint64_t probe, const struct probe_res
 
 struct confirmer *confirmer_new(const struct shared_health_deps *deps)
 {
-    struct confirmer *c = calloc(1, sizeof(*c));
-    if (c == NULL)
-        return NULL;
+    struct confirmer *c = xcalloc(1, sizeof(*c));
     c->deps = *deps;
     c->ctx = deps->ctx;
     c->registry = core_deps(deps->core)->registry;
@@ -653,8 +644,6 @@ struct confirmer *confirmer_new(const struct shared_health_deps *deps)
 
 void confirmer_free(struct confirmer *c)
 {
-    if (c == NULL)
-        return;
     for (size_t i = 0; i < PEER_PROBES_MAX; i++) {
         spec_unref(c->probes[i].spec);
         free(c->probes[i].check);

@@ -13,9 +13,9 @@ struct port_listener {
     void *arg;
 };
 
-/* Copies `deps`, and registers with the core. Returns NULL if out of memory. */
+/* Copies `deps`, and registers with the core. */
 struct confirmer *confirmer_new(const struct shared_health_deps *deps);
-void confirmer_free(struct confirmer *c); /* Accepts NULL. */
+void confirmer_free(struct confirmer *c);
 
 /* Ends the confirmations that have timed out and starts queued ones, in periodic batches. Also ends an expired
  * partition alert, which lets rebalancing resume. */

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/xalloc.h"
 #include "cluster/health/confirm.h"
 #include "cluster/health/overlay.h"
 
@@ -12,16 +13,9 @@ struct shared_health {
 
 struct shared_health *shared_health_new(const struct shared_health_deps *deps)
 {
-    struct shared_health *h = calloc(1, sizeof(*h));
-    if (h == NULL)
-        return NULL;
+    struct shared_health *h = xcalloc(1, sizeof(*h));
     h->overlay = overlay_new(deps);
-    if (h->overlay != NULL)
-        h->confirmer = confirmer_new(deps); /* Last, because the core keeps a pointer to it. */
-    if (h->confirmer == NULL) {
-        shared_health_free(h);
-        return NULL;
-    }
+    h->confirmer = confirmer_new(deps);
     return h;
 }
 

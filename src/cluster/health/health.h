@@ -17,7 +17,7 @@ struct shared_health_deps { /* All pointers are borrowed. */
     const struct loop_time *time; /* The core's clock. Times in this part's own state are on that of `ctx`. */
 };
 
-/* Makes the new object the core's confirmer. Returns NULL if out of memory. */
+/* Makes the new object the core's confirmer. */
 struct shared_health *shared_health_new(const struct shared_health_deps *deps);
 void shared_health_free(struct shared_health *h); /* Must follow the last callback of a probe. Accepts NULL. */
 

@@ -2,13 +2,14 @@
  * owner's, which reports the verdicts that it cannot write, or else the grade of this node's own evidence: its probes
  * (stand_in.h) and the renewals that it hears of (silent_clients.h). The names then choose as always.
  *
- * A report is void once the replica has a newer write of its instance. Reports are repeated every REFRESH_MS, which
- * also repairs allocation failures. No scan runs while etcd and all nodes are healthy. */
+ * A report is void once the replica has a newer write of its instance. Reports are repeated every REFRESH_MS. No scan
+ * runs while etcd and all nodes are healthy. */
 #include "cluster/health/overlay.h"
 
 #include <stdlib.h>
 
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "cluster/health/silent_clients.h"
 #include "cluster/health/stand_in.h"
 #include "cluster/store/record.h"
@@ -62,9 +63,7 @@ struct overlay {
 
 struct overlay *overlay_new(const struct shared_health_deps *deps)
 {
-    struct overlay *o = calloc(1, sizeof(*o));
-    if (o == NULL)
-        return NULL;
+    struct overlay *o = xcalloc(1, sizeof(*o));
     o->deps = *deps;
     o->ctx = deps->ctx;
     o->registry = core_deps(deps->core)->registry;
@@ -76,8 +75,6 @@ struct overlay *overlay_new(const struct shared_health_deps *deps)
 
 void overlay_free(struct overlay *o)
 {
-    if (o == NULL)
-        return;
     registry_set_nodes(o->registry, NULL);
     if (o->is_scanning)
         registry_walk_end(&o->cursor);
@@ -211,17 +208,15 @@ static struct verdict read_verdict(const struct proxy_request *q)
     return v;
 }
 
-/* Stores the report in a PEER_STATE, and schedules a wakeup for the scan that applies it. Does nothing if out of
- * memory, or if the stored report is for a newer write of the instance. */
+/* Stores the report in a PEER_STATE, and schedules a wakeup for the scan that applies it. Does nothing if the
+ * stored report is for a newer write of the instance. */
 static void record_report(struct overlay *o, const struct proxy_request *q, bool is_from_snapshot)
 {
     char path[RECORD_PATH_MAX];
     size_t len = record_path(q->service, q->id, path);
     struct report *r = find_by_path(o, path);
     if (r == NULL) {
-        r = calloc(1, sizeof(*r) + len + 1);
-        if (r == NULL)
-            return;
+        r = xcalloc(1, sizeof(*r) + len + 1);
         strcpy(r->path, path);
         map_insert(&o->reports, &r->by_path, context_hash(o->ctx, path));
     }

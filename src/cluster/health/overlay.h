@@ -8,8 +8,8 @@
 struct confirmer;
 struct overlay;
 
-struct overlay *overlay_new(const struct shared_health_deps *deps); /* Copies `deps`. NULL if out of memory. */
-void overlay_free(struct overlay *o);                               /* Accepts NULL. */
+struct overlay *overlay_new(const struct shared_health_deps *deps); /* Copies `deps`. */
+void overlay_free(struct overlay *o);
 
 /* Starts a scan of the registry if one is needed and due, and continues it for one slice. The scan starts and stops the
  * checks of other nodes' instances, reports this node's results to its peers, and applies what is known. It waits while

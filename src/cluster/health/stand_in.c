@@ -10,6 +10,7 @@
 #include "base/fair.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "control/core/core.h"
 #include "control/health/budget.h"
 #include "nameserver/publish/publish.h"
@@ -52,16 +53,14 @@ static void allot(struct token_rates *token, uint64_t rate)
     token->total.amount = 0;
 }
 
-/* Returns the rates of the instance's token, or NULL if out of memory. A new token may use whatever is left. */
+/* Returns the rates of the instance's token. A new token may use whatever is left. */
 static struct token_rates *rates_of(struct stand_ins *s, const struct instance *i)
 {
     uint64_t hash = context_hash(s->deps->ctx, cstr_or_empty(spec_token(i->spec)));
     struct token_rates *token = map_entry(map_first(&s->by_token, hash), offsetof(struct token_rates, node));
     if (token != NULL)
         return token;
-    token = calloc(1, sizeof(*token));
-    if (token == NULL)
-        return NULL;
+    token = xcalloc(1, sizeof(*token));
     map_insert(&s->by_token, &token->node, hash);
     allot(token, BUDGET);
     list_push(&s->tokens, &token->total.link);
@@ -164,8 +163,6 @@ static bool admit(struct stand_ins *s, const struct instance *i)
     if (rate == 0)
         return false;
     struct token_rates *token = rates_of(s, i);
-    if (token == NULL)
-        return false;
     size_t rank = rank_of(s, owner, i);
     token->total.amount += rate;
     token->demand[rank] += rate;

@@ -112,12 +112,11 @@ static bool receive(void *arg, const struct proxy_request *q)
 
 /* Called when a value of the key-value state has changed in etcd. Passes it to alerting, which stores its silences
  * and announcements there. */
-static int on_kv_changed(void *arg, const char *key, const void *value, size_t len)
+static void on_kv_changed(void *arg, const char *key, const void *value, size_t len)
 {
     struct alerting *alerting = ((struct local_node *)arg)->late.alerting;
-    if (alerting == NULL)
-        return 0;
-    return alerting_load_value(alerting, key, value, len);
+    if (alerting != NULL)
+        alerting_load_value(alerting, key, value, len);
 }
 
 /* Called when the delete of the leader key has ended, so that the shutdown need not wait any longer. If etcd did not
@@ -194,8 +193,6 @@ static void read_own_addresses(struct local_node *n)
         char text[ADDRESS_TEXT_MAX];
         buf_printf(&n->own_addresses, "%s,", hostnet_ip_text(&n->deps.hostnet->addresses[i].ip, text));
     }
-    if (n->own_addresses.failed) /* An incomplete list would make instances critical. */
-        buf_reset(&n->own_addresses);
     n->has_new_addresses = true;
 }
 
@@ -261,9 +258,7 @@ int cluster_module_start(struct local_node *n, const struct cluster_module_deps 
     int rc = etcd_open(deps->loop, n->config, password, &n->etcd, e);
     if (rc != 0)
         return rc;
-    rc = peers_new(&peers, &n->peers);
-    if (rc != 0)
-        return rc;
+    n->peers = peers_new(&peers);
     rc = make_cluster(n, e);
     if (rc != 0)
         return rc;
@@ -380,14 +375,13 @@ static void update_view(struct local_node *n)
     }
 }
 
-/* Passes a changed node list to DNS and the other modules. If out of memory, the next iteration tries again. */
+/* Passes a changed node list to DNS and the other modules. */
 static void update_nodes(struct local_node *n)
 {
     const struct node_list *nodes = cluster_nodes(n->cluster);
     if (n->nodes_version == nodes->version)
         return;
-    if (publish_nodes(n->late.publisher, nodes, &n->own_addresses) != 0)
-        return;
+    publish_nodes(n->late.publisher, nodes, &n->own_addresses);
     n->nodes_version = nodes->version;
     n->deps.daemon.emit(n->deps.daemon.arg, MODULE_NODES_CHANGED);
 }
@@ -451,8 +445,6 @@ static void publish_digest(struct local_node *n)
 {
     if (n->digest.len == 0)
         digest_write(n->server_config, &n->digest);
-    if (n->digest.failed)
-        buf_reset(&n->digest);
     if (n->digest.len > 0)
         cluster_publish_digest(n->cluster, buf_cstr(&n->digest));
 }

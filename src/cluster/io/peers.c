@@ -29,6 +29,7 @@
 #include "base/log.h"
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/xalloc.h"
 #include "platform/net/dial.h"
 #include "platform/net/listen.h"
 #include "platform/net/sockopt.h"
@@ -142,8 +143,8 @@ static void complete(struct peer_pool *p, struct peer_call *q, int code, uint32_
     q->lease_ms = lease_ms;
     q->text = NULL;
     if (text != NULL)
-        q->text = strdup(text); /* If out of memory, only the code is reported. */
-    q->generation++;            /* A late reply no longer matches this slot. */
+        q->text = xstrdup(text);
+    q->generation++; /* A late reply no longer matches this slot. */
     q->peer = NULL;
     if (code == ERR_UNAVAILABLE && !q->is_ping)
         p->counts.failed++;
@@ -356,7 +357,7 @@ static int read_replies(struct peer *peer, struct err *reason)
     ssize_t n;
 
     if (to == NULL)
-        return err_set_code(reason, ERR_NOMEM);
+        return err_set(reason, ERR_SPACE, "the peer sent a reply that is too large");
     n = transport_read(peer->io.fd, peer->tls, to, READ_MAX, reason);
     if (n < 0)
         peer->is_turned_away = peer->tls != NULL;
@@ -460,13 +461,11 @@ static int connect_peer(struct peer *peer, struct err *e)
     return 0;
 }
 
-/* Adds a disconnected peer to the pool. Returns NULL if out of memory. */
+/* Adds a disconnected peer to the pool. */
 static struct peer *new_peer(struct peer_pool *p, const char *node)
 {
-    struct peer *peer = calloc(1, sizeof(*peer) + strlen(node) + 1);
+    struct peer *peer = xcalloc(1, sizeof(*peer) + strlen(node) + 1);
 
-    if (peer == NULL)
-        return NULL;
     peer->peers = p;
     strcpy(peer->node, node);
     list_init(&peer->link);
@@ -483,8 +482,7 @@ static void free_peer(struct peer *peer)
     free(peer);
 }
 
-/* Finds or creates the peer for `node`. Also frees other disconnected peers whose reconnect delay has passed. Returns
- * NULL if out of memory. */
+/* Finds or creates the peer for `node`. Also frees other disconnected peers whose reconnect delay has passed. */
 static struct peer *find_peer(struct peer_pool *p, const char *node)
 {
     struct peer *found = NULL;
@@ -536,7 +534,6 @@ static void send_request(struct peers *peers, const struct peer_address *to, con
     struct peer_pool *p = pool_of(peers);
     bool is_full = p->n_busy >= PEERS_REQUESTS_MAX - SLOTS_RESERVED;
     struct peer_call *q = alloc_slot(p);
-    struct peer *peer = NULL;
     size_t mark;
 
     q->done = done;
@@ -546,12 +543,11 @@ static void send_request(struct peers *peers, const struct peer_address *to, con
     q->is_ping = request->kind == PEER_PING;
     if (!q->is_ping)
         p->counts.requests++;
-    if (!is_full)
-        peer = find_peer(p, to->node);
-    if (peer == NULL) {
+    if (is_full) {
         complete(p, q, ERR_UNAVAILABLE, 0, NULL);
         return;
     }
+    struct peer *peer = find_peer(p, to->node);
     if (!ensure_connection(peer, to, q->is_ping)) {
         fail_request(p, q, peer);
         return;
@@ -651,13 +647,11 @@ void peers_flush(struct peers *peers)
 
 /* ── lifecycle ── */
 
-int peers_new(const struct peers_options *o, struct peers **out)
+struct peers *peers_new(const struct peers_options *o)
 {
     static const struct peers_vtable vtable = {.request = send_request};
-    struct peer_pool *p = calloc(1, sizeof(*p)); /* Large, but most of its pages are never touched. */
+    struct peer_pool *p = xcalloc(1, sizeof(*p)); /* Large, but most of its pages are never touched. */
 
-    if (p == NULL)
-        return ERR_NOMEM;
     p->base.vtable = &vtable;
     p->options = *o;
     list_init(&p->peers);
@@ -665,8 +659,7 @@ int peers_new(const struct peers_options *o, struct peers **out)
     list_init(&p->completed);
     ev_init(&p->timer, on_timer);
     ev_init(&p->completion, on_completion);
-    *out = &p->base;
-    return 0;
+    return &p->base;
 }
 
 void peers_free(struct peers *peers)

@@ -13,7 +13,6 @@
 
 #include <ev.h>
 
-#include "base/err.h"
 #include "control/core/core.h"
 #include "api/resp/peer.h"
 
@@ -31,7 +30,7 @@ struct peers_options { /* All pointers are borrowed until peers_free. */
     void *arg;
 };
 
-int peers_new(const struct peers_options *o, struct peers **out) MUST_CHECK; /* Returns 0 or ERR_NOMEM. */
+struct peers *peers_new(const struct peers_options *o);
 /* Drops pending requests without running their callbacks, so the cluster can be freed first. Accepts NULL. */
 void peers_free(struct peers *p);
 /* Makes the next peers_flush close the connections that the TLS settings then no longer allow. */

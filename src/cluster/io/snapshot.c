@@ -7,7 +7,6 @@
 
 #include "cluster/io/private.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -119,52 +118,41 @@ static void begin_save(struct local_node *n)
     s->setting_cursor = 0;
 }
 
-/* Appends a row with a copy of the next setting, and advances the cursor. Returns false if no setting is left, or if
- * out of memory, which sets s->rows.failed. */
+/* Appends a row with a copy of the next setting, and advances the cursor. Returns false if no setting is left. */
 static bool collect_setting(struct local_snapshot *s)
 {
     const struct registry_setting *setting = registry_next_setting(s->cursor.registry, &s->setting_cursor);
     if (setting == NULL)
         return false;
     const struct sqlite_copy_row row = {.setting = setting_copy(setting)};
-    if (row.setting == NULL)
-        s->rows.failed = true;
     buf_append(&s->rows, &row, sizeof(row));
-    if (s->rows.failed)
-        free(row.setting);
-    return !s->rows.failed;
+    return true;
 }
 
-/* Moves to the next service, and copies its name. Returns false at the end, or if out of memory. */
+/* Moves to the next service, and copies its name. Returns false at the end. */
 static bool collect_service(struct local_snapshot *s)
 {
     const struct service *service = registry_walk_service(&s->cursor);
     if (service == NULL)
         return false;
     s->service = arena_copy(&s->names, service->name, strlen(service->name));
-    if (s->service == NULL)
-        s->rows.failed = true;
-    return !s->rows.failed;
+    return true;
 }
 
-/* Appends a row for the instance, which holds a reference to its spec. Returns false if out of memory. */
-static bool collect_instance(struct local_snapshot *s, const struct instance *i)
+/* Appends a row for the instance, which holds a reference to its spec. */
+static void collect_instance(struct local_snapshot *s, const struct instance *i)
 {
     const struct verdict v = instance_own_verdict(i);
     const struct sqlite_copy_row row = {.service = s->service,
-                                        .spec = i->spec,
+                                        .spec = spec_ref(i->spec),
                                         .state = v.state,
                                         .finding = v.finding,
                                         .evidence = v.evidence,
                                         .drains = i->drains};
     buf_append(&s->rows, &row, sizeof(row));
-    if (s->rows.failed)
-        return false;
-    spec_ref(i->spec);
-    return true;
 }
 
-/* Collects the next setting, instance or service name. Returns false at the end, or if out of memory. */
+/* Collects the next setting, instance or service name. Returns false at the end. */
 static bool collect_next(struct local_snapshot *s)
 {
     if (collect_setting(s))
@@ -172,7 +160,8 @@ static bool collect_next(struct local_snapshot *s)
     const struct instance *i = registry_walk_instance(&s->cursor);
     if (i == NULL)
         return collect_service(s);
-    return collect_instance(s, i);
+    collect_instance(s, i);
+    return true;
 }
 
 /* Runs on the snapshot thread. Writes the collected rows, stores the result in s->error, and sets is_written. */
@@ -185,8 +174,8 @@ static void *write_file(void *arg)
     return NULL;
 }
 
-/* Hands the collected rows to a new thread, and schedules the next save. If the collection ran out of memory or the
- * thread cannot start, records the error and skips to releasing the rows. */
+/* Hands the collected rows to a new thread, and schedules the next save. If the thread cannot start, records the error
+ * and skips to releasing the rows. */
 static void start_writing(struct local_node *n)
 {
     struct local_snapshot *s = &n->snapshot;
@@ -194,9 +183,7 @@ static void start_writing(struct local_node *n)
     s->earliest_ms = n->time->mono_ms + INTERVAL_MS + n_rows; /* Each row adds 1 ms. */
     s->refresh_ms = s->earliest_ms + n->config->snapshot_max_age_ms / REFRESHES;
     s->is_written = false;
-    int error = ENOMEM;
-    if (!s->rows.failed)
-        error = thread_start(&s->thread, NULL, write_file, s);
+    int error = thread_start(&s->thread, NULL, write_file, s);
     if (error == 0) {
         s->stage = SAVE_WRITING;
     } else {
@@ -205,7 +192,7 @@ static void start_writing(struct local_node *n)
     }
 }
 
-/* Collects up to SLICE items of the registry. At its end, or if out of memory, moves on to writing the file. */
+/* Collects up to SLICE items of the registry. At its end, moves on to writing the file. */
 static void collect_slice(struct local_node *n)
 {
     for (size_t i = 0; i < SLICE; i++) {
@@ -230,7 +217,6 @@ static void release_slice(struct local_snapshot *s)
     if (s->rows.len > 0)
         return;
     buf_fini(&s->rows);
-    buf_init(&s->rows, 0);
     arena_fini(&s->names);
     if (s->error.code != 0 && !s->is_failing)
         log_event(LOG_LEVEL_WARN, "snapshot_not_saved", "reason", s->error.text, "impact",

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 
 static struct key_copy *find_copy(const struct membership *m, const char *name)
 {
@@ -20,22 +21,19 @@ static struct key_copy *find_copy(const struct membership *m, const char *name)
     return NULL;
 }
 
-static int add_copy(struct membership *m, const char *name, const struct node_value *value)
+static void add_copy(struct membership *m, const char *name, const struct node_value *value)
 {
     size_t name_size = strlen(name) + 1;
-    struct key_copy *copy = malloc(sizeof(*copy) + name_size);
-    if (copy == NULL)
-        return ERR_NOMEM;
+    struct key_copy *copy = xmalloc(sizeof(*copy) + name_size);
     CSTR_COPY(copy->address, value->address);
     CSTR_COPY(copy->token, value->token);
     copy->staleness_ms = timing_of_key(value);
     copy->feature_level = value->feature_level;
     memcpy(copy->name, name, name_size);
     map_insert(&m->copies, &copy->by_name, context_hash(m->ctx, name));
-    return 0;
 }
 
-int copy_event(struct membership *m, const char *name, const struct etcd_kv *kv, bool is_delete)
+void copy_event(struct membership *m, const char *name, const struct etcd_kv *kv, bool is_delete)
 {
     char scratch[FIELDS_SHORT_MAX];
     struct node_value value;
@@ -46,15 +44,13 @@ int copy_event(struct membership *m, const char *name, const struct etcd_kv *kv,
         free(previous);
     }
     m->is_level_current = false;
-    int rc = 0;
     bool is_valid = !is_delete && node_parse_key(kv, scratch, &value);
     if (is_valid && strcmp(name, m->self->name) == 0)
         timing_inherit(m, &value);
     else if (is_valid)
-        rc = add_copy(m, name, &value);
+        add_copy(m, name, &value);
     if (!is_valid || timing_of_key(&value) != previous_ms)
         timing_update_slack(m);
-    return rc;
 }
 
 void copies_update_feature_level(struct membership *m)
@@ -126,7 +122,6 @@ const struct node *node_find_or_recall(struct membership *m, const char *name)
     if (copy == NULL)
         return n;
     n = node_find_or_add(m, name);
-    if (n == NULL || node_set_key(n, &(struct node_value){.address = copy->address, .token = copy->token}, 0) != 0)
-        return NULL;
+    node_set_key(n, &(struct node_value){.address = copy->address, .token = copy->token}, 0);
     return n;
 }

@@ -41,22 +41,18 @@ static bool parse_name(const struct etcd_kv *kv, char name[NODE_NAME_MAX + 1])
     return node_name_is_valid(name);
 }
 
-int leader_event(struct membership *m, const struct etcd_kv *kv, bool is_delete)
+void leader_event(struct membership *m, const struct etcd_kv *kv, bool is_delete)
 {
     struct leader *l = &m->leader;
     char name[NODE_NAME_MAX + 1];
     const struct node *elected = NULL;
-    if (!is_delete && parse_name(kv, name)) {
+    if (!is_delete && parse_name(kv, name))
         elected = node_find_or_add(m, name);
-        if (elected == NULL)
-            return ERR_NOMEM;
-    }
     if (elected != l->node)
         context_log(m->ctx, LOG_LEVEL_INFO, "leader", elected != NULL ? elected->name : "none", "");
     l->node = elected;
     l->lease = kv->lease;
     l->key_revision = is_delete ? 0 : kv->mod_revision;
-    return 0;
 }
 
 void leader_forget(struct membership *m)

@@ -110,8 +110,8 @@ static void try_to_reach(struct membership *m, struct node *n)
 {
     uint32_t interval_ms = m->ctx->options.grace_ms / PINGS;
     if (n->was_reached) {
-        if (m->on_reached(m->reached_arg, n) == 0)
-            n->was_reached = false;
+        m->on_reached(m->reached_arg, n);
+        n->was_reached = false;
         node_restart_grace(n);
     }
     if (!context_due_or_schedule(m->ctx, n->ping_ms))

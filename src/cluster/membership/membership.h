@@ -69,13 +69,12 @@ struct node {
     char name[];
 };
 
-/* Informs all nodes that `n` has replied although it has no session. They then call node_restart_grace. Returns 0, or
- * an error if it must be called again. */
-typedef int membership_reached_fn(void *arg, const struct node *n);
+/* Informs all nodes that `n` has replied although it has no session. They then call node_restart_grace. */
+typedef void membership_reached_fn(void *arg, const struct node *n);
 
-/* Borrows `ctx`. Returns NULL if out of memory. */
+/* Borrows `ctx`. */
 struct membership *membership_new(struct cluster_context *ctx, membership_reached_fn *on_reached, void *arg);
-void membership_free(struct membership *m);                            /* Accepts NULL. */
+void membership_free(struct membership *m);
 void membership_cancel_backoffs(struct membership *m);                 /* For use when etcd has recovered. */
 void membership_set_ns_offer(struct membership *m, const char *offer); /* See cluster_set_ns_offer. */
 
@@ -84,8 +83,8 @@ void membership_set_ns_offer(struct membership *m, const char *offer); /* See cl
 struct node *membership_self(const struct membership *m);
 const struct list *membership_nodes(const struct membership *m);      /* All nodes ever seen, starting with this one. */
 struct node *node_find(const struct membership *m, const char *name); /* Returns NULL if there is none. */
-struct node *node_find_or_add(struct membership *m, const char *name); /* Returns NULL if out of memory. */
-uint64_t membership_process_count(const struct membership *m);         /* Grows with each new token or ns_offer. */
+struct node *node_find_or_add(struct membership *m, const char *name);
+uint64_t membership_process_count(const struct membership *m); /* Grows with each new token or ns_offer. */
 /* Returns the node that the registry knows as `info`, where NULL stands for this node. */
 const struct node *node_of_info(const struct membership *m, const struct node_info *info);
 
@@ -96,13 +95,13 @@ bool node_is_working_peer(const struct node *n); /* It is another node, has a se
 bool node_is_listed(const struct node *n);
 /* Applies the node's new mark from the key-value state. A `len` of 0 removes it. */
 void node_set_forget_mark(struct node *n, const char *value, size_t len);
-/* Applies the node's new digest likewise. Returns 0, or ERR_NOMEM unless it is a removal. */
-int node_set_digest(struct node *n, const char *value, size_t len) MUST_CHECK;
+/* Applies the node's new digest likewise. */
+void node_set_digest(struct node *n, const char *value, size_t len);
 
-/* Applies an event for the node's key. An invalid value counts as a delete. Returns 0 or ERR_NOMEM. */
-int node_event(struct node *n, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
-/* Treats the node as having a key with these values, until its next event. Returns 0 or ERR_NOMEM. */
-int node_assume_key(struct node *n, const char *address, const char *token, const char *ns_offer) MUST_CHECK;
+/* Applies an event for the node's key. An invalid value counts as a delete. */
+void node_event(struct node *n, const struct etcd_kv *kv, bool is_delete);
+/* Treats the node as having a key with these values, until its next event. */
+void node_assume_key(struct node *n, const char *address, const char *token, const char *ns_offer);
 bool node_key_is_valid(const struct etcd_kv *kv);
 /* These count the instances that the node owns. */
 void node_gain_instance(struct node *n);
@@ -112,15 +111,15 @@ void node_assume_host(struct node *n, const char *host);
 
 /* ── copies of node keys ── */
 
-/* Applies an event for the key holders/`name`. An invalid value counts as a delete. Returns 0 or ERR_NOMEM. */
-int copy_event(struct membership *m, const char *name, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
+/* Applies an event for the key holders/`name`. An invalid value counts as a delete. */
+void copy_event(struct membership *m, const char *name, const struct etcd_kv *kv, bool is_delete);
 const char *copy_token(const struct membership *m, const char *name); /* Returns NULL if there is no copy. */
 /* Searches the keys below KEY_NODE_COPIES for a node below FEATURE_LEVEL_OLDEST, and writes its name to `out`. Returns
  * false if there is none, or if a node of this release has joined before, so that no upgrade is left to prevent. */
 bool copies_find_unsupported(const struct membership *m, const struct etcd_range_result *copies,
                              char out[NODE_NAME_MAX + 1]);
 /* Finds the sender of an authenticated message. If its node key was never seen, adds it without a session, with the
- * address and the token of the copy. Returns NULL if it is unknown or memory runs out. */
+ * address and the token of the copy. Returns NULL if it is unknown. */
 const struct node *node_find_or_recall(struct membership *m, const char *name);
 
 /* ── this node's session ── */
@@ -166,8 +165,8 @@ void session_continue_leaving(struct membership *m, bool has_pending_write);
 /* Stands for election if there is no leader. Call it only while the replica is current. */
 void leader_begin(struct membership *m);
 /* Applies a change of the key `leader`, and logs a change of leader. A delete or an invalid value means that there is
- * none. Returns 0 or ERR_NOMEM. */
-int leader_event(struct membership *m, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
+ * none. */
+void leader_event(struct membership *m, const struct etcd_kv *kv, bool is_delete);
 void leader_forget(struct membership *m);                   /* For the start of a resync, which reads the key again. */
 const struct node *leader_node(const struct membership *m); /* Returns NULL if there is no leader. */
 bool leader_is_self(const struct membership *m);            /* This process leads and can write. */

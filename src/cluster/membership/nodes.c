@@ -9,6 +9,7 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "cluster/fields.h"
 
 #define DEAD_LISTED_MS 3600000 /* How long a dead node without instances stays in the node list, for operators. */
@@ -39,16 +40,10 @@ static void create_token(struct membership *m)
 
 struct membership *membership_new(struct cluster_context *ctx, membership_reached_fn *on_reached, void *arg)
 {
-    struct membership *m = malloc(sizeof(*m));
-    if (m == NULL)
-        return NULL;
+    struct membership *m = xmalloc(sizeof(*m));
     *m = (struct membership){.ctx = ctx, .on_reached = on_reached, .reached_arg = arg};
     list_init(&m->nodes);
     m->self = node_find_or_add(m, ctx->options.node);
-    if (m->self == NULL) {
-        membership_free(m);
-        return NULL;
-    }
     create_token(m);
     liveness_init(m);
     return m;
@@ -56,8 +51,6 @@ struct membership *membership_new(struct cluster_context *ctx, membership_reache
 
 void membership_free(struct membership *m)
 {
-    if (m == NULL)
-        return;
     LIST_FOR_EACH_SAFE (struct node, n, &m->nodes, link) {
         free(n->address);
         free(n->token);
@@ -116,9 +109,7 @@ struct node *node_find_or_add(struct membership *m, const char *name)
     if (n != NULL)
         return n;
     size_t len = strlen(name);
-    n = malloc(sizeof(*n) + len + 1);
-    if (n == NULL)
-        return NULL;
+    n = xmalloc(sizeof(*n) + len + 1);
     *n = (struct node){.membership = m, .dead_ms = m->ctx->now_ms, .grace_from_ms = m->ctx->now_ms};
     memcpy(n->name, name, len + 1);
     n->info.name = n->name;
@@ -172,17 +163,10 @@ static bool mark_applies(const struct node *n)
     return !node_has_session(n) || strcmp(n->forget_mark, n->token) == 0;
 }
 
-int node_set_digest(struct node *n, const char *value, size_t len)
+void node_set_digest(struct node *n, const char *value, size_t len)
 {
-    char *digest = NULL;
-    if (len > 0) {
-        digest = strndup(value, len);
-        if (digest == NULL)
-            return ERR_NOMEM;
-    }
     free(n->digest);
-    n->digest = digest;
-    return 0;
+    n->digest = len > 0 ? xstrndup(value, len) : NULL;
 }
 
 void node_set_forget_mark(struct node *n, const char *value, size_t len)
@@ -260,16 +244,9 @@ static void set_ns_offer(struct node *n, const char *offer)
     n->membership->n_processes++;
 }
 
-int node_set_key(struct node *n, const struct node_value *value, int64_t revision)
+void node_set_key(struct node *n, const struct node_value *value, int64_t revision)
 {
-    char *address = strdup(value->address);
-    char *token = strdup(value->token);
-    if (address == NULL || token == NULL) {
-        free(address);
-        free(token);
-        return ERR_NOMEM;
-    }
-    bool is_new_process = n->token == NULL || strcmp(n->token, token) != 0;
+    bool is_new_process = n->token == NULL || strcmp(n->token, value->token) != 0;
     if (is_new_process) {
         /* Two processes reject each other until both have read the node keys, so the first ping waits. */
         n->heartbeat.sent_ms = n->membership->ctx->now_ms;
@@ -277,48 +254,42 @@ int node_set_key(struct node *n, const struct node_value *value, int64_t revisio
     }
     free(n->address);
     free(n->token);
-    n->address = address;
-    n->token = token;
+    n->address = xstrdup(value->address);
+    n->token = xstrdup(value->token);
     n->key_revision = revision;
     n->clock_skew_s = (int64_t)(uint32_t)value->clock_ahead_s - (uint32_t)value->clock_behind_s;
     n->is_forgotten = mark_applies(n);
     n->info.reads_consul = value->reads_consul != 0;
-    node_set_host(n, address);
+    node_set_host(n, n->address);
     set_ns_offer(n, cstr_or_empty(value->ns_offer));
-    return 0;
 }
 
-int node_assume_key(struct node *n, const char *address, const char *token, const char *ns_offer)
+void node_assume_key(struct node *n, const char *address, const char *token, const char *ns_offer)
 {
     const struct node_value value = {.address = address, .token = token, .ns_offer = ns_offer};
-    return node_set_key(n, &value, 1); /* etcd's lowest revision. */
+    node_set_key(n, &value, 1); /* etcd's lowest revision. */
 }
 
-/* Applies a new or rewritten node key, and logs the join if the node had no session. Returns 0 or ERR_NOMEM. */
-static int node_joined(struct node *n, const struct node_value *value, int64_t revision)
+/* Applies a new or rewritten node key, and logs the join if the node had no session. */
+static void node_joined(struct node *n, const struct node_value *value, int64_t revision)
 {
     struct cluster_context *ctx = n->membership->ctx;
     bool had_session = node_has_session(n);
-    int rc = node_set_key(n, value, revision);
-    if (rc != 0 || had_session)
-        return rc;
+    node_set_key(n, value, revision);
+    if (had_session)
+        return;
     context_log(ctx, LOG_LEVEL_INFO, "node_joined", n->name, n->address);
     n->joined_ms = ctx->now_ms;
-    return 0;
 }
 
-int node_event(struct node *n, const struct etcd_kv *kv, bool is_delete)
+void node_event(struct node *n, const struct etcd_kv *kv, bool is_delete)
 {
     char scratch[FIELDS_SHORT_MAX];
     struct node_value value = {0};
-    if (!is_delete && node_parse_key(kv, scratch, &value)) {
-        int rc = node_joined(n, &value, kv->mod_revision);
-        if (rc != 0)
-            return rc;
-    } else {
+    if (!is_delete && node_parse_key(kv, scratch, &value))
+        node_joined(n, &value, kv->mod_revision);
+    else
         node_left(n);
-    }
     if (node_is_self(n))
         session_event(n->membership, kv, &value, is_delete);
-    return 0;
 }

@@ -123,9 +123,8 @@ struct membership {
 void node_format_own_key(const struct membership *m, struct buf *out);
 /* Parses a node key. If it is invalid, returns false and fills `out` with zeros. The strings point into `scratch`. */
 bool node_parse_key(const struct etcd_kv *kv, char scratch[FIELDS_SHORT_MAX], struct node_value *out);
-/* Stores the address, the token and the revision of a node key, which is 0 without a session. Returns 0 or
- * ERR_NOMEM. */
-int node_set_key(struct node *n, const struct node_value *value, int64_t revision) MUST_CHECK;
+/* Stores the address, the token and the revision of a node key, which is 0 without a session. */
+void node_set_key(struct node *n, const struct node_value *value, int64_t revision);
 /* Handles an event for this node's own key. Sets the fence that writes compare if this is the process's latest write of
  * the key, and clears it otherwise. A delete ends the session, and a key from a newer process supersedes this one. */
 void session_event(struct membership *m, const struct etcd_kv *kv, const struct node_value *value, bool is_delete);

@@ -285,7 +285,7 @@ static void on_key_written(void *arg, int code, const char *reason, const struct
 
 /* Sends a transaction that writes this node's key, attached to the session, and its copy. If the key has changed since
  * this process last saw it, the transaction reads it instead. A process that must ask the incumbent also compares and
- * reads the copy. on_key_written receives the result. If out of memory, only schedules a retry. */
+ * reads the copy. on_key_written receives the result. */
 static void write_node_key(struct membership *m)
 {
     struct etcd_session *s = &m->session;
@@ -312,12 +312,8 @@ static void write_node_key(struct membership *m)
                                  .n_then = 2,
                                  .otherwise = reads,
                                  .n_otherwise = n_compared};
-    if (value.failed) {
-        retry_later(m->ctx, &s->retry);
-    } else {
-        s->is_pending = true;
-        etcd->vtable->txn(etcd, &txn, CALL_MS, on_key_written, m);
-    }
+    s->is_pending = true;
+    etcd->vtable->txn(etcd, &txn, CALL_MS, on_key_written, m);
     buf_fini(&value);
 }
 

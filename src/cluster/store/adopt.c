@@ -88,11 +88,11 @@ void cluster_store_suspend_rebalancing(struct cluster_store *s, bool is_suspende
     s->adoption.is_rebalancing_suspended = is_suspended;
 }
 
-int cluster_store_take_over(struct cluster_store *s, const char *service, const char *id)
+void cluster_store_take_over(struct cluster_store *s, const char *service, const char *id)
 {
     char path[RECORD_PATH_MAX];
     record_path(service, id, path);
-    return updates_request_rewrite(s, path);
+    updates_request_rewrite(s, path);
 }
 
 /* Returns true if this node should take over instances from `owner`, because `owner` has more than 1.5 times as many
@@ -128,7 +128,7 @@ static void rebalance_imported(struct cluster_store *s, struct key_owner *owner)
     for (uint64_t i = 0; i < n_to_scan; i++) {
         const struct key *k = rotate_keys(owner);
         if (k->is_imported && write_find(s, k->path) == NULL && ranks_first(s, owner->node, k->path)) {
-            (void)!updates_request_rewrite(s, k->path); /* If out of memory, the next attempt picks another instance. */
+            updates_request_rewrite(s, k->path);
             s->adoption.rebalance_ms = context_schedule_in(s->ctx, REBALANCE_MS);
             return;
         }
@@ -162,16 +162,17 @@ static bool should_adopt(const struct cluster_store *s, const struct key *k)
     return k->binding == KEY_BOUND && k->owner->node->info.is_down && has_waited_for_rank(s, k);
 }
 
-/* Starts the write that should_adopt has selected. Returns 0 or ERR_NOMEM. */
-static int adopt(struct cluster_store *s, const struct key *k)
+/* Starts the write that should_adopt has selected. */
+static void adopt(struct cluster_store *s, const struct key *k)
 {
     if (is_abandoned(s, k))
-        return cleanup_delete_key(s, k);
-    return updates_request_rewrite(s, k->path);
+        cleanup_delete_key(s, k);
+    else
+        updates_request_rewrite(s, k->path);
 }
 
 /* Starts a scan of the owner's instances every ROUND_MS, or continues one, and asks the registry to write those that
- * should_adopt selects. Each takes one from `*budget`, and running out of memory sets it to 0. */
+ * should_adopt selects. Each takes one from `*budget`. */
 static void scan_orphans(struct cluster_store *s, struct key_owner *owner, size_t *budget)
 {
     if (owner->node->n_instances == 0)
@@ -189,10 +190,7 @@ static void scan_orphans(struct cluster_store *s, struct key_owner *owner, size_
         owner->scan_left--;
         if (!should_adopt(s, k))
             continue;
-        if (adopt(s, k) != 0) {
-            *budget = 0; /* Out of memory: the next scan retries. */
-            return;
-        }
+        adopt(s, k);
         *budget -= 1;
     }
     if (owner->scan_left > 0)
@@ -210,8 +208,7 @@ static void purge_lost(struct cluster_store *s)
             continue;
         if (k->owner == s->keys.self || !node_has_session(k->owner->node))
             continue;
-        if (updates_add(s, k->path, &removal, s->replica.received, 0) != 0)
-            return;
+        updates_add(s, k->path, &removal, s->replica.received, 0);
         key_free(s, k);
     }
 }

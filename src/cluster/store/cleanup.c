@@ -74,7 +74,7 @@ static void compact_if_due(struct cluster_store *s)
     c->compact_at_ms = context_schedule_in(s->ctx, s->ctx->options.compact_ms);
 }
 
-int cleanup_delete_key(struct cluster_store *s, const struct key *k)
+void cleanup_delete_key(struct cluster_store *s, const struct key *k)
 {
     char service[RECORD_PATH_MAX];
     size_t len = strcspn(k->path, "/");
@@ -83,7 +83,7 @@ int cleanup_delete_key(struct cluster_store *s, const struct key *k)
                                 .service = service,
                                 .id = k->path + len + 1,
                                 .base = epoch_public_revision(s, k->revision, 0)};
-    return writes_submit(s, &op);
+    writes_submit(s, &op);
 }
 
 /* Submits deletes for up to SWEEP_MAX re-registration blocks that expired at least SWEEP_MS ago. Returns the time until
@@ -95,8 +95,8 @@ static uint64_t delete_expired_blocks(struct cluster_store *s)
         bool is_expired_block = k->until_ms != 0 && k->until_ms + SWEEP_MS <= s->ctx->wall_ms;
         if (!is_expired_block)
             continue;
-        if (write_find(s, k->path) == NULL && cleanup_delete_key(s, k) != 0)
-            break;
+        if (write_find(s, k->path) == NULL)
+            cleanup_delete_key(s, k);
         n_pending++;
         if (n_pending == SWEEP_MAX)
             return SWEEP_AGAIN_MS;

@@ -79,7 +79,7 @@ static void on_raised(void *arg, int code, const char *reason, const struct etcd
 }
 
 /* Writes a new epoch for the etcd cluster with this ID, provided that the key still has `key_revision`. Its offset is
- * above all revisions that this node has issued. If out of memory, only schedules a retry. */
+ * above all revisions that this node has issued. */
 static void raise_offset(struct cluster_store *s, uint64_t etcd_cluster, int64_t key_revision)
 {
     struct etcd *etcd = s->ctx->deps.etcd;
@@ -89,10 +89,6 @@ static void raise_offset(struct cluster_store *s, uint64_t etcd_cluster, int64_t
     const struct epoch epoch = {.format = ETCD_FORMAT, .cluster = etcd_cluster, .offset = rounded_up};
     buf_reset(&s->value);
     epoch_format(&epoch, &s->value);
-    if (s->value.failed) {
-        retry_later(s->ctx, &s->replica.retry);
-        return;
-    }
     char key[KEY_MAX];
     size_t len = context_key(s->ctx, KEY_EPOCH, "", key);
     const struct etcd_compare compare = {key, len, key_revision};

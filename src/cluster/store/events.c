@@ -4,8 +4,7 @@
  * which of this node's writes have committed. All other instance events reach the registry as remote changes. Events
  * for the node keys, their copies and the leader key go to the membership.
  *
- * Repeated revisions are skipped. An invalid value is logged and treated as an absent instance. Running out of memory
- * triggers a resync, and the outcome of in-flight writes is then unknown. */
+ * Repeated revisions are skipped. An invalid value is logged and treated as an absent instance. */
 #include "cluster/store/private.h"
 
 #include <inttypes.h>
@@ -67,47 +66,41 @@ static const struct actor *find_actor(struct transaction *txn, const char *path)
     return NULL;
 }
 
-/* Queues the change of an instance for the registry, with its actor, at the next position of the transaction. If out of
- * memory, it leaves the change to the resync that follows. Returns 0 or ERR_NOMEM. */
-static int queue_change(struct cluster_store *s, const char *path, struct store_record *r, struct transaction *txn)
+/* Queues the change of an instance for the registry, with its actor, at the next position of the transaction. */
+static void queue_change(struct cluster_store *s, const char *path, struct store_record *r, struct transaction *txn)
 {
     r->actor = find_actor(txn, path);
-    int rc = updates_add(s, path, r, txn->revision, txn->position);
+    updates_add(s, path, r, txn->revision, txn->position);
     txn->position++;
-    if (rc != 0)
-        key_invalidate(key_find(s, path));
-    return rc;
 }
 
 /* Queues the removal of an instance or a setting for the registry, with the transaction's reason. A manual delete in
- * etcd has no reason and counts as a deregistration. Returns 0 or ERR_NOMEM. */
-static int queue_removal(struct cluster_store *s, const char *path, struct transaction *txn)
+ * etcd has no reason and counts as a deregistration. */
+static void queue_removal(struct cluster_store *s, const char *path, struct transaction *txn)
 {
     struct store_record removal = {.reason = CHANGE_DEREGISTERED};
     if (txn->last.reason != 0)
         removal.reason = (uint8_t)txn->last.reason;
-    return queue_change(s, path, &removal, txn);
+    queue_change(s, path, &removal, txn);
 }
 
 /* Tracks a re-registration block and queues it for the registry. One that has expired but is still stored is reported
- * with 1 ms left. Returns 0 or ERR_NOMEM. */
-static int apply_block(struct cluster_store *s, struct key *k, const struct record *r, struct transaction *txn)
+ * with 1 ms left. */
+static void apply_block(struct cluster_store *s, struct key *k, const struct record *r, struct transaction *txn)
 {
     struct store_record block = {.service = r->service, .id = r->id, .hold_ms = 1, .reason = (uint8_t)txn->last.reason};
     block.drains = r->drains;
     if (r->blocked_until_ms > s->ctx->wall_ms)
         block.hold_ms = r->blocked_until_ms - s->ctx->wall_ms;
     track_key(s, k, NULL, r->blocked_until_ms, txn);
-    return queue_change(s, k->path, &block, txn);
+    queue_change(s, k->path, &block, txn);
 }
 
 /* Tracks an instance and queues it for the registry. Another process has written it, or this one with a write that it
- * has abandoned. Returns 0 or ERR_NOMEM. */
-static int apply_instance(struct cluster_store *s, struct key *k, const struct record *r, struct transaction *txn)
+ * has abandoned. */
+static void apply_instance(struct cluster_store *s, struct key *k, const struct record *r, struct transaction *txn)
 {
     struct key_owner *owner = key_owner_find_or_add(s, r->owner);
-    if (owner == NULL)
-        return ERR_NOMEM;
     track_key(s, k, owner, 0, txn);
     k->binding = key_binding_of(s, r->spec, verdict_of(r->state, r->finding));
     k->is_imported = spec_is_imported(r->spec);
@@ -132,40 +125,33 @@ static int apply_instance(struct cluster_store *s, struct key *k, const struct r
     k->is_inherited = owner == s->keys.self && !session_status(s->membership)->had_key;
     if (owner != s->keys.self || k->is_inherited)
         instance.remote_owner = &owner->node->info;
-    return queue_change(s, k->path, &instance, txn);
+    queue_change(s, k->path, &instance, txn);
 }
 
 /* Applies a new value of an instance key: an instance or a re-registration block. An invalid value is logged and
- * reported to the registry as a removal, but its key stays tracked. Returns 0 or ERR_NOMEM. */
-static int apply_value(struct cluster_store *s, const char *path, const struct etcd_kv *kv, struct transaction *txn)
+ * reported to the registry as a removal, but its key stays tracked. */
+static void apply_value(struct cluster_store *s, const char *path, const struct etcd_kv *kv, struct transaction *txn)
 {
     struct record r;
     struct err e = {0};
     struct key *k = key_find_or_add(s, path);
-    if (k == NULL)
-        return ERR_NOMEM;
-    int rc = record_read(&s->reader, path, kv->value, kv->value_len, &r, &e);
-    if (rc == ERR_NOMEM)
-        return rc;
-    if (rc != 0) {
+    if (record_read(&s->reader, path, kv->value, kv->value_len, &r, &e) != 0) {
         context_log(s->ctx, LOG_LEVEL_WARN, "invalid_etcd_value", path, e.text);
         track_key(s, k, NULL, 0, txn);
-        return queue_removal(s, path, txn);
+        queue_removal(s, path, txn);
+    } else if (r.spec == NULL) {
+        apply_block(s, k, &r, txn);
+    } else {
+        apply_instance(s, k, &r, txn);
+        spec_unref(r.spec);
     }
-    if (r.spec == NULL)
-        return apply_block(s, k, &r, txn);
-    rc = apply_instance(s, k, &r, txn);
-    spec_unref(r.spec);
-    return rc;
 }
 
 /* Tracks a setting's key and queues its new value for the registry. An invalid value is logged and reported as a
- * removal. Returns 0 or ERR_NOMEM. */
-static int apply_setting(struct cluster_store *s, const char *path, const struct etcd_kv *kv, struct transaction *txn)
+ * removal. */
+static void apply_setting(struct cluster_store *s, const char *path, const struct etcd_kv *kv, struct transaction *txn)
 {
     struct key *k = key_find_or_add(s, path);
-    if (k == NULL)
-        return ERR_NOMEM;
     track_key(s, k, NULL, 0, txn);
     struct registry_setting setting;
     setting_path_parse(path, &setting); /* The caller has validated the path. */
@@ -176,23 +162,22 @@ static int apply_setting(struct cluster_store *s, const char *path, const struct
     if (setting_decode(&setting, &value, &e) != 0) {
         settings_track_value(s, k, NULL, 0);
         context_log(s->ctx, LOG_LEVEL_WARN, "invalid_etcd_value", path, e.text);
-        return queue_removal(s, path, txn);
+        queue_removal(s, path, txn);
+        return;
     }
     settings_track_value(s, k, setting.value, setting.len);
-    return queue_change(s, path, &(struct store_record){.setting = &setting}, txn);
+    queue_change(s, path, &(struct store_record){.setting = &setting}, txn);
 }
 
 /* Updates the key table after one of this node's own writes, and counts an instance that it has taken over from a live
- * node or adopted from a dead one. Returns 0 or ERR_NOMEM. */
-static int track_own_write(struct cluster_store *s, const struct write *w, const struct transaction *txn)
+ * node or adopted from a dead one. */
+static void track_own_write(struct cluster_store *s, const struct write *w, const struct transaction *txn)
 {
     if (w->value == NULL) {
         key_free(s, key_find(s, w->path));
-        return 0;
+        return;
     }
     struct key *k = key_find_or_add(s, w->path);
-    if (k == NULL)
-        return ERR_NOMEM;
     bool was_remote = k->owner != NULL && k->owner != s->keys.self;
     if (was_remote && w->owner == s->keys.self) {
         if (node_has_session(k->owner->node))
@@ -204,7 +189,6 @@ static int track_own_write(struct cluster_store *s, const struct write *w, const
     k->binding = w->binding;
     if (path_is_setting(w->path))
         settings_track_value(s, k, w->value, w->value_len);
-    return 0;
 }
 
 /* Returns this node's pending write to `path` if it was sent in this transaction and the registry waits for its result
@@ -219,92 +203,68 @@ static struct write *find_own_write(const struct cluster_store *s, const char *p
     return w;
 }
 
-/* Tracks a key with an invalid path. The registry never sees it, but the key count in audit.c includes it. */
-static int track_invalid_key(struct cluster_store *s, const char *path, const struct transaction *txn)
+/* Queues the removal of a deleted key for the registry, if its path is valid, and forgets the key. */
+static void apply_delete(struct cluster_store *s, const char *path, struct transaction *txn)
 {
-    struct key *k = key_find_or_add(s, path);
-    if (k == NULL)
-        return ERR_NOMEM;
-    track_key(s, k, NULL, 0, txn);
-    return 0;
-}
-
-/* Queues the removal of a deleted key for the registry, if its path is valid, and forgets the key. After ERR_NOMEM the
- * key stays, so that a resync repeats the removal. */
-static int apply_delete(struct cluster_store *s, const char *path, struct transaction *txn)
-{
-    if (key_path_is_valid(path)) {
-        int rc = queue_removal(s, path, txn);
-        if (rc != 0)
-            return rc;
-    }
+    if (key_path_is_valid(path))
+        queue_removal(s, path, txn);
     key_free(s, key_find(s, path));
-    return 0;
 }
 
 /* Applies a change of the instance or setting at `path`. If it is a pending write of this node, completes that write;
- * otherwise queues the change for the registry. Returns 0 or ERR_NOMEM. */
-static int event_for_path(struct cluster_store *s, const char *path, const struct etcd_kv *kv, bool is_delete,
-                          struct transaction *txn)
+ * otherwise queues the change for the registry. */
+static void event_for_path(struct cluster_store *s, const char *path, const struct etcd_kv *kv, bool is_delete,
+                           struct transaction *txn)
 {
     struct write *w = find_own_write(s, path, txn);
     if (w != NULL) { /* The value needs no parsing, because the registry already has it. */
-        int rc = track_own_write(s, w, txn);
+        track_own_write(s, w, txn);
         write_committed(s, w, txn->revision, txn->position);
         txn->position++;
-        return rc;
+    } else if (is_delete) {
+        apply_delete(s, path, txn);
+    } else if (!key_path_is_valid(path)) { /* The registry never sees it, but the key count in audit.c includes it. */
+        track_key(s, key_find_or_add(s, path), NULL, 0, txn);
+    } else if (path_is_setting(path)) {
+        apply_setting(s, path, kv, txn);
+    } else {
+        apply_value(s, path, kv, txn);
     }
-    if (is_delete)
-        return apply_delete(s, path, txn);
-    if (!key_path_is_valid(path))
-        return track_invalid_key(s, path, txn);
-    if (path_is_setting(path))
-        return apply_setting(s, path, kv, txn);
-    return apply_value(s, path, kv, txn);
 }
 
 /* ── other keys ── */
 
-int event_for_node(struct cluster_store *s, const char *name, const struct etcd_kv *kv, bool is_delete)
+void event_for_node(struct cluster_store *s, const char *name, const struct etcd_kv *kv, bool is_delete)
 {
     if (!node_name_is_valid(name))
-        return 0;
+        return;
     if (is_delete && key_owner_find(s, name) == NULL)
-        return 0;
+        return;
     struct key_owner *owner = key_owner_find_or_add(s, name);
-    if (owner == NULL)
-        return ERR_NOMEM;
     owner->generation = s->replica.generation;
     s->audit.has_node_changed = true;
-    int rc = node_event(owner->node, kv, is_delete);
-    if (rc == 0)
-        rc = cluster_kv_recall_digest(s, owner->node);
-    if (rc != 0)
-        return rc;
+    node_event(owner->node, kv, is_delete);
+    cluster_kv_recall_digest(s, owner->node);
     if (!node_has_session(owner->node))
         owner->scan_ms = s->ctx->now_ms;
     if (owner == s->keys.self)
         writes_requeue_in_flight(s);
-    return 0;
 }
 
-static int event_for_copy(struct cluster_store *s, const char *name, const struct etcd_kv *kv, bool is_delete)
+static void event_for_copy(struct cluster_store *s, const char *name, const struct etcd_kv *kv, bool is_delete)
 {
     if (!node_name_is_valid(name))
-        return 0;
-    return copy_event(s->membership, name, kv, is_delete);
+        return;
+    copy_event(s->membership, name, kv, is_delete);
 }
 
 /* Applies a change of the key `leader`. Restarts the compaction interval, and drops unsaved leader-only values if
- * another node leads. Returns 0 or ERR_NOMEM. */
-static int event_for_leader(struct cluster_store *s, const struct etcd_kv *kv, bool is_delete)
+ * another node leads. */
+static void event_for_leader(struct cluster_store *s, const struct etcd_kv *kv, bool is_delete)
 {
-    int rc = leader_event(s->membership, kv, is_delete);
-    if (rc != 0)
-        return rc;
+    leader_event(s->membership, kv, is_delete);
     s->cleanup.compact_to = 0;
     cluster_kv_drop_if_other_leads(s);
-    return 0;
 }
 
 /* Records a change of the key `last`, which every transaction of instances or settings writes. Its revision serves the
@@ -372,38 +332,35 @@ bool event_is_missing(const struct cluster_store *s, const struct etcd_kv *kv)
     return k->revision < kv->mod_revision;
 }
 
-/* Applies a change of any key. Returns 0 or ERR_NOMEM. */
-static int apply(struct cluster_store *s, const struct etcd_kv *kv, bool is_delete, struct transaction *txn)
+/* Applies a change of any key. */
+static void apply(struct cluster_store *s, const struct etcd_kv *kv, bool is_delete, struct transaction *txn)
 {
     char name[KEY_MAX];
     name_of(s, kv, name);
     const char *path = path_of(name);
     if (path != NULL)
-        return event_for_path(s, path, kv, is_delete, txn);
-    if (ascii_has_prefix(name, KEY_NODES))
-        return event_for_node(s, name + strlen(KEY_NODES), kv, is_delete);
-    if (ascii_has_prefix(name, KEY_NODE_COPIES))
-        return event_for_copy(s, name + strlen(KEY_NODE_COPIES), kv, is_delete);
-    if (ascii_has_prefix(name, KEY_STATE KV_REACHED)) {
+        event_for_path(s, path, kv, is_delete, txn);
+    else if (ascii_has_prefix(name, KEY_NODES))
+        event_for_node(s, name + strlen(KEY_NODES), kv, is_delete);
+    else if (ascii_has_prefix(name, KEY_NODE_COPIES))
+        event_for_copy(s, name + strlen(KEY_NODE_COPIES), kv, is_delete);
+    else if (ascii_has_prefix(name, KEY_STATE KV_REACHED))
         event_for_reached(s, name + strlen(KEY_STATE KV_REACHED));
-        return 0;
-    }
-    if (ascii_has_prefix(name, KEY_STATE))
-        return cluster_kv_event(s, name + strlen(KEY_STATE), kv, is_delete);
-    if (strcmp(name, KEY_LEADER) == 0)
-        return event_for_leader(s, kv, is_delete);
-    if (strcmp(name, KEY_LAST) == 0)
+    else if (ascii_has_prefix(name, KEY_STATE))
+        cluster_kv_event(s, name + strlen(KEY_STATE), kv, is_delete);
+    else if (strcmp(name, KEY_LEADER) == 0)
+        event_for_leader(s, kv, is_delete);
+    else if (strcmp(name, KEY_LAST) == 0)
         event_for_last(s, kv, is_delete);
     else if (ascii_has_prefix(name, KEY_BARRIERS))
         barriers_event(&s->barriers, name + strlen(KEY_BARRIERS), kv, is_delete);
-    return 0;
 }
 
 /* ── resync ── */
 
 /* Applies an instance or setting key that a resync has read, unless the registry has it with the right owner. Marks the
- * key as found by this resync. Returns 0 or ERR_NOMEM. */
-static int resync_path(struct cluster_store *s, const char *path, const struct etcd_kv *kv)
+ * key as found by this resync. */
+static void resync_path(struct cluster_store *s, const char *path, const struct etcd_kv *kv)
 {
     struct transaction txn = {.revision = kv->mod_revision};
     struct key *k = key_find(s, path);
@@ -411,28 +368,25 @@ static int resync_path(struct cluster_store *s, const char *path, const struct e
         bool has_become_own = k->is_inherited && session_status(s->membership)->had_key;
         if (!has_become_own) {
             k->generation = s->replica.generation;
-            return 0;
+            return;
         }
         txn.position = k->position; /* With a lower position, the registry would ignore the new owner as outdated. */
     }
-    int rc = event_for_path(s, path, kv, false, &txn);
-    if (rc != 0)
-        return rc;
+    event_for_path(s, path, kv, false, &txn);
     key_find(s, path)->generation = s->replica.generation;
     if (s->counts.resyncs > 0)
         s->counts.repaired++;
-    return 0;
 }
 
-int event_from_resync(struct cluster_store *s, const struct etcd_kv *kv)
+void event_from_resync(struct cluster_store *s, const struct etcd_kv *kv)
 {
     char name[KEY_MAX];
     name_of(s, kv, name);
     const char *path = path_of(name);
     if (path != NULL)
-        return resync_path(s, path, kv);
-    struct transaction txn = {.revision = kv->mod_revision};
-    return apply(s, kv, false, &txn);
+        resync_path(s, path, kv);
+    else
+        apply(s, kv, false, &(struct transaction){.revision = kv->mod_revision});
 }
 
 /* ── watch ── */
@@ -467,7 +421,7 @@ static bool is_of_other_epoch(const struct cluster_store *s, const struct transa
 }
 
 /* Applies the events of one revision, unless they were already received, and resolves this node's batch if it wrote
- * them. An unknown format, another epoch or a lack of memory triggers a resync instead. */
+ * them. An unknown format or another epoch triggers a resync instead. */
 static void apply_transaction(struct cluster_store *s, const struct etcd_event *events, size_t n)
 {
     struct transaction txn = {.revision = events[0].kv.mod_revision};
@@ -482,10 +436,7 @@ static void apply_transaction(struct cluster_store *s, const struct etcd_event *
     }
     for (size_t i = 0; i < n; i++) {
         cleanup_count_event(s, &events[i].kv);
-        if (apply(s, &events[i].kv, events[i].is_delete, &txn) != 0) {
-            replica_resync(s, "out of memory while applying an etcd event");
-            return;
-        }
+        apply(s, &events[i].kv, events[i].is_delete, &txn);
     }
     s->replica.received = txn.revision;
     bool has_all_events = batch_committed(s, txn.last.batch);

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "base/text/ascii.h"
+#include "base/xalloc.h"
 #include "cluster/membership/messages.h"
 
 #define SEARCH_MS   2000                     /* Interval between the attempts to find a peer. */
@@ -110,9 +111,7 @@ static void apply_events(struct cluster_store *s, const struct feed_response *r)
 
 static void apply_page(struct cluster_store *s, const struct feed_response *r)
 {
-    struct etcd_kv *kvs = calloc(r->n + 1, sizeof(*kvs)); /* A size of 0 could give NULL. */
-    if (kvs == NULL)
-        return; /* The page is requested again. */
+    struct etcd_kv *kvs = xcalloc(r->n, sizeof(*kvs));
     for (size_t i = 0; i < r->n; i++)
         kvs[i] = r->events[i].kv;
     const struct etcd_range_result page = {.header = r->header, .kvs = kvs, .n = r->n, .more = r->has_more};

@@ -52,8 +52,8 @@ struct feed_response {
 
 /* Appends a response to `out`, which must be empty. */
 void feed_encode(const struct feed_response *r, struct buf *out);
-/* Parses an untrusted response. Returns 0, ERR_MORE if it is incomplete, ERR_FORMAT or ERR_NOMEM. After a success, the
- * caller frees out->events, which point into `data`. */
+/* Parses an untrusted response. Returns 0, ERR_MORE if it is incomplete, or ERR_FORMAT. After a success, the caller
+ * frees out->events, which point into `data`. */
 int feed_decode(const uint8_t *data, size_t len, struct feed_response *out) MUST_CHECK;
 /* Appends the bytes that `hex` stands for. Sets out->failed if it is invalid. Keys and responses travel as the text of
  * ascii_to_hex, because a message cannot contain every byte. */

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/text/ascii.h"
+#include "base/xalloc.h"
 #include "dns/wire.h"
 
 #define LENGTH_SIZE 4
@@ -86,9 +87,7 @@ int feed_decode(const uint8_t *data, size_t len, struct feed_response *out)
     out->n = wire_u32(&in);
     if (out->n > len / EVENT_MIN)
         return ERR_FORMAT;
-    out->events = calloc(out->n + 1, sizeof(*out->events)); /* A size of 0 could give NULL. */
-    if (out->events == NULL)
-        return ERR_NOMEM;
+    out->events = xcalloc(out->n, sizeof(*out->events));
     for (size_t i = 0; i < out->n; i++)
         take_event(&in, &out->events[i]);
     if (in.failed || in.at != in.end) {

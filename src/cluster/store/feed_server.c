@@ -8,6 +8,7 @@
 
 #include "base/minmax.h"
 #include "base/text/ascii.h"
+#include "base/xalloc.h"
 #include "cluster/membership/messages.h"
 
 #define RESPONSE_BYTES (256 * 1024) /* A response ends with the transaction or key that reaches this size. */
@@ -25,15 +26,12 @@ struct feed_client {
     int64_t page;      /* Keys per page. */
 };
 
-/* Returns NULL if out of memory. */
 static struct feed_client *find_or_add_client(struct cluster_store *s, const struct node *node)
 {
     LIST_FOR_EACH (struct feed_client, c, &s->feed.clients, link)
         if (c->node == node)
             return c;
-    struct feed_client *added = malloc(sizeof(*added));
-    if (added == NULL)
-        return NULL;
+    struct feed_client *added = xmalloc(sizeof(*added));
     *added = (struct feed_client){.store = s, .node = node, .page = PAGE};
     list_push(&s->feed.clients, &added->link);
     return added;
@@ -58,9 +56,7 @@ void feed_server_free(struct cluster_store *s)
 
 static void send_parts(struct feed_client *c, const struct buf *response)
 {
-    char *hex = malloc(2 * MIN(response->len, FEED_CHUNK) + 1);
-    if (hex == NULL)
-        return;
+    char *hex = xmalloc(2 * MIN(response->len, FEED_CHUNK) + 1);
     struct proxy_request q = {.kind = PEER_FEED, .service = "", .id = hex, .serial = c->serial};
     for (size_t at = 0; at < response->len; at += FEED_CHUNK) {
         ascii_to_hex(response->data + at, MIN(response->len - at, FEED_CHUNK), hex);
@@ -80,12 +76,11 @@ static void respond(struct feed_client *c, struct feed_response r)
     r.epoch = s->epoch.offset;
     buf_init(&encoded, FEED_RESPONSE_MAX);
     feed_encode(&r, &encoded);
-    if (encoded.failed && r.n > 0) { /* Another program has written too much in one transaction. */
+    if (encoded.failed) { /* Another program has written too much in one transaction. */
         buf_reset(&encoded);
         feed_encode(&(struct feed_response){.epoch = r.epoch, .is_unavailable = true}, &encoded);
     }
-    if (!encoded.failed)
-        send_parts(c, &encoded);
+    send_parts(c, &encoded);
     buf_fini(&encoded);
     context_wake(s->ctx);
 }
@@ -116,7 +111,7 @@ static void on_watch_ended(void *arg, int code, const char *reason)
 {
     struct feed_client *c = arg;
     c->watcher = NULL;
-    if (code == ERR_NOTFOUND || code == ERR_NOMEM)
+    if (code == ERR_NOTFOUND || code == ERR_SPACE)
         respond(c, (struct feed_response){.is_unavailable = true});
 }
 
@@ -152,9 +147,7 @@ void feed_server_begin(struct cluster_store *s)
 static void respond_with_page(struct feed_client *c, const struct etcd_range_result *page)
 {
     struct feed_response r = {.header = page->header};
-    r.events = calloc(page->n + 1, sizeof(*r.events)); /* A size of 0 could give NULL. */
-    if (r.events == NULL)
-        return;
+    r.events = xcalloc(page->n, sizeof(*r.events));
     size_t n_bytes = 0;
     for (; r.n < page->n && n_bytes < RESPONSE_BYTES; r.n++) {
         r.events[r.n].kv = page->kvs[r.n];
@@ -169,11 +162,11 @@ static void on_page(void *arg, int code, const char *reason, const struct etcd_r
 {
     struct feed_client *c = arg;
     c->is_reading = false;
-    if (code == ERR_NOMEM)
+    if (code == ERR_SPACE)
         c->page = PAGE_MIN;
     if (code == 0)
         respond_with_page(c, page);
-    else if (code == ERR_NOTFOUND || code == ERR_NOMEM)
+    else if (code == ERR_NOTFOUND || code == ERR_SPACE)
         respond(c, (struct feed_response){.is_unavailable = true});
 }
 
@@ -209,7 +202,7 @@ void feed_serve(struct cluster_store *s, const struct node *from, const struct p
     if (!cluster_store_is_current(s) || q->value > INT64_MAX)
         return;
     struct feed_client *c = find_or_add_client(s, from);
-    if (c == NULL || c->is_reading)
+    if (c->is_reading)
         return;
     cancel_watch(c);
     c->serial = q->serial;

@@ -6,7 +6,6 @@
 #include "cluster/store/private.h"
 
 #include <stdio.h>
-#include <string.h>
 
 #include "base/array.h"
 #include "control/notify/senders.h"
@@ -31,8 +30,7 @@ int cluster_store_forget(struct cluster_store *s, const char *name, struct err *
     if (n != NULL && node_has_session(n))
         mark = n->token;
     mark_key(name, key);
-    if (cluster_kv_put(&s->interface, key, mark, strlen(mark)) != 0)
-        return err_set_code(e, ERR_NOMEM);
+    cluster_kv_put_node_value(s, key, mark);
     return 0;
 }
 
@@ -45,7 +43,7 @@ static void delete_outdated_mark(struct cluster_store *s)
         return;
     mark_key(self->name, key);
     if (!cluster_kv_is_queued(s, key))
-        (void)!cluster_kv_put(&s->interface, key, "", 0); /* If out of memory, the next iteration tries again. */
+        cluster_kv_put_node_value(s, key, "");
 }
 
 /* The watch reports the deletion. Until then, forget_begin repeats it. */

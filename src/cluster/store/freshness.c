@@ -45,14 +45,11 @@ void cluster_store_read_soon(struct cluster_store *s)
     s->freshness.read_ms = 0;
 }
 
-int freshness_sync(struct cluster_store *s, const struct store_op *op)
+void freshness_sync(struct cluster_store *s, const struct store_op *op)
 {
     struct item *i = item_new(UPDATE_DONE, op->ticket);
-    if (i == NULL)
-        return ERR_NOMEM;
     i->deadline_ms = s->ctx->now_ms + SYNC_MS;
     list_push(&s->freshness.syncs, &i->link);
-    return 0;
 }
 
 /* ── freshness reads ── */

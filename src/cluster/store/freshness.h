@@ -40,8 +40,8 @@ struct freshness {
 
 void freshness_init(struct cluster_store *s);
 void freshness_free(struct cluster_store *s);
-/* Queues a STORE_SYNC request. Returns 0 or ERR_NOMEM. */
-int freshness_sync(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
+/* Queues a STORE_SYNC request. */
+void freshness_sync(struct cluster_store *s, const struct store_op *op);
 /* Sends the due reads, fails STORE_SYNC requests that have timed out, ends a stalled watch, and pauses a stale node. */
 void freshness_begin(struct cluster_store *s);
 /* Re-evaluates freshness after the registry has received updates. Completes the reads and STORE_SYNC requests that it

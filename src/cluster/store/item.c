@@ -3,11 +3,11 @@
 
 #include <stdlib.h>
 
+#include "base/xalloc.h"
+
 struct item *item_new(enum store_update_kind kind, uint64_t ticket)
 {
-    struct item *i = calloc(1, sizeof(*i));
-    if (i == NULL)
-        return NULL;
+    struct item *i = xcalloc(1, sizeof(*i));
     list_init(&i->link);
     i->update = (struct store_update){.kind = kind, .ticket = ticket};
     return i;

@@ -4,18 +4,16 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/xalloc.h"
 #include "model/registry/setting/value.h"
 
-int keys_init(struct cluster_store *s)
+void keys_init(struct cluster_store *s)
 {
     struct key_table *t = &s->keys;
     list_init(&t->unowned);
     list_init(&t->settings);
     list_init(&t->owners);
     t->self = key_owner_find_or_add(s, s->ctx->options.node);
-    if (t->self == NULL)
-        return ERR_NOMEM;
-    return 0;
 }
 
 void keys_free(struct cluster_store *s)
@@ -43,13 +41,8 @@ struct key_owner *key_owner_find_or_add(struct cluster_store *s, const char *nam
     struct key_owner *owner = key_owner_find(s, name);
     if (owner != NULL)
         return owner;
-    struct node *node = node_find_or_add(s->membership, name);
-    if (node == NULL)
-        return NULL;
-    owner = malloc(sizeof(*owner));
-    if (owner == NULL)
-        return NULL;
-    *owner = (struct key_owner){.node = node};
+    owner = xmalloc(sizeof(*owner));
+    *owner = (struct key_owner){.node = node_find_or_add(s->membership, name)};
     list_init(&owner->keys);
     list_push(&s->keys.owners, &owner->link);
     map_insert(&s->keys.owners_by_name, &owner->by_name, context_hash(s->ctx, name));
@@ -72,9 +65,7 @@ struct key *key_find_or_add(struct cluster_store *s, const char *path)
     if (k != NULL)
         return k;
     size_t size = strlen(path) + 1;
-    k = malloc(sizeof(*k) + size);
-    if (k == NULL)
-        return NULL;
+    k = xmalloc(sizeof(*k) + size);
     *k = (struct key){0};
     memcpy(k->path, path, size);
     list_init(&k->link);
@@ -156,8 +147,7 @@ bool key_path_is_valid(const char *path)
 
 void key_invalidate(struct key *k)
 {
-    if (k != NULL)
-        k->revision = -1; /* No etcd revision equals this. */
+    k->revision = -1; /* No etcd revision equals this. */
 }
 
 void keys_mark_lost(struct cluster_store *s)

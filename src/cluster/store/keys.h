@@ -72,16 +72,15 @@ void setting_path(const struct registry_setting *setting, char out[KEY_MAX]);
  * `path`. Returns false if no setting can have this path. */
 bool setting_path_parse(const char *path, struct registry_setting *out);
 
-int keys_init(struct cluster_store *s) MUST_CHECK; /* After ERR_NOMEM, only keys_free may be called. */
+void keys_init(struct cluster_store *s);
 void keys_free(struct cluster_store *s);
 
-struct key_owner *key_owner_find(const struct cluster_store *s, const char *name);  /* NULL if there is none. */
-struct key_owner *key_owner_find_or_add(struct cluster_store *s, const char *name); /* NULL if out of memory. */
+struct key_owner *key_owner_find(const struct cluster_store *s, const char *name); /* NULL if there is none. */
+struct key_owner *key_owner_find_or_add(struct cluster_store *s, const char *name);
 
 /* Returns the tracked key at `path`, which is SERVICE/ID or the path of a setting, or NULL if there is none. */
 struct key *key_find(const struct cluster_store *s, const char *path);
-/* Returns the tracked key at `path`, after adding one without an owner or a revision if necessary. Returns NULL if out
- * of memory. */
+/* Returns the tracked key at `path`, after adding one without an owner or a revision if necessary. */
 struct key *key_find_or_add(struct cluster_store *s, const char *path);
 /* Records a write of the key. `owner` is NULL if the value is not an instance. Moves the key to its owner's list,
  * updates the nodes' instance counts, and notes the time if the write adopts the instance from a node without a
@@ -89,7 +88,7 @@ struct key *key_find_or_add(struct cluster_store *s, const char *path);
 void key_put(struct cluster_store *s, struct key *k, struct key_owner *owner, uint64_t until_ms, int64_t revision);
 void key_free(struct cluster_store *s, struct key *k); /* Removes and frees the key. Accepts NULL. */
 bool key_path_is_valid(const char *path);              /* False if the registry cannot know a key with this path. */
-/* Forgets the key's revision, so that a resync delivers it to the registry again. Accepts NULL. */
+/* Forgets the key's revision, so that a resync delivers it to the registry again. */
 void key_invalidate(struct key *k);
 /* Marks all keys as missing from a replaced or restored etcd, and forgets their revisions. */
 void keys_mark_lost(struct cluster_store *s);

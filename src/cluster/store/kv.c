@@ -8,6 +8,7 @@
  * If the outcome of a transaction is unknown, the node advances the fence so that it cannot commit later, and resends
  * the values. If another node has become the leader, unsaved leader-only values are dropped, because that node has
  * continued from the stored state. */
+#include "base/must.h"
 #include "base/text/cstr.h"
 #include "cluster/store/private.h"
 #include "base/text/ascii.h"
@@ -54,12 +55,17 @@ int cluster_kv_load(struct store *interface, kv_visit_fn *each, void *arg, struc
     return kv_each(&s->kv.unsaved, each, arg);
 }
 
-int cluster_store_save_reached(struct cluster_store *s, const struct node *n)
+void cluster_kv_put_node_value(struct cluster_store *s, const char *key, const char *text)
+{
+    int rc = cluster_kv_put(&s->interface, key, text, strlen(text));
+    must(rc == 0);
+}
+
+void cluster_store_save_reached(struct cluster_store *s, const struct node *n)
 {
     char key[KV_KEY_MAX];
-    const char *self = s->ctx->options.node;
     snprintf(key, sizeof(key), KV_REACHED "%s", n->name);
-    return cluster_kv_put(&s->interface, key, self, strlen(self));
+    cluster_kv_put_node_value(s, key, s->ctx->options.node);
 }
 
 bool cluster_kv_is_queued(const struct cluster_store *s, const char *key)
@@ -75,7 +81,7 @@ void cluster_store_publish_digest(struct cluster_store *s, const char *digest)
         return;
     snprintf(key, sizeof(key), KV_DIGEST "%s", self->name);
     if (!cluster_kv_is_queued(s, key))
-        (void)!cluster_kv_put(&s->interface, key, digest, strlen(digest)); /* The next call tries again. */
+        (void)!cluster_kv_put(&s->interface, key, digest, strlen(digest)); /* Fails only above KV_VALUE_MAX. */
 }
 
 bool cluster_store_is_writing_kv(const struct cluster_store *s)
@@ -193,88 +199,67 @@ static const char *node_name_in(const char *directory, const char *key)
     return node_name_is_valid(name) ? name : NULL;
 }
 
-static int report_forget_mark(struct cluster_store *s, const char *name, const char *value, size_t len)
-{
-    struct node *n = node_find_or_add(s->membership, name);
-    if (n == NULL)
-        return ERR_NOMEM;
-    node_set_forget_mark(n, value, len);
-    return 0;
-}
-
-static int report_digest(struct cluster_store *s, const char *name, const char *value, size_t len)
+static void report_digest(struct cluster_store *s, const char *name, const char *value, size_t len)
 {
     struct node *n = node_find(s->membership, name);
     if (n == NULL)
-        return 0; /* Adding the node would list it as failed. If it joins, event_for_node finds the digest. */
-    return node_set_digest(n, value, len);
+        return; /* Adding the node would list it as failed. If it joins, event_for_node finds the digest. */
+    node_set_digest(n, value, len);
 }
 
-/* Passes a value about a node to the membership, and ignores other keys. Returns 0 or ERR_NOMEM. */
-static int report_to_membership(struct cluster_store *s, const char *key, const char *value, size_t len)
+/* Passes a value about a node to the membership, and ignores other keys. */
+static void report_to_membership(struct cluster_store *s, const char *key, const char *value, size_t len)
 {
     const char *name = node_name_in(KV_FORGOTTEN, key);
     if (name != NULL)
-        return report_forget_mark(s, name, value, len);
+        node_set_forget_mark(node_find_or_add(s->membership, name), value, len);
     name = node_name_in(KV_DIGEST, key);
     if (name != NULL)
-        return report_digest(s, name, value, len);
-    return 0;
+        report_digest(s, name, value, len);
 }
 
 /* Reports a value from etcd to the membership and, unless this node has a newer, uncommitted value for the key, to the
- * callback. Returns 0 or the first error. */
-static int report_change(struct cluster_store *s, const char *key, const void *value, size_t len)
+ * callback. */
+static void report_change(struct cluster_store *s, const char *key, const void *value, size_t len)
 {
     const struct cluster_deps *deps = &s->ctx->deps;
-    int rc = report_to_membership(s, key, value, len);
-    if (rc != 0)
-        return rc;
-    if (deps->kv_changed == NULL || cluster_kv_is_queued(s, key))
-        return 0;
-    return deps->kv_changed(deps->kv_arg, key, value, len);
+    report_to_membership(s, key, value, len);
+    if (deps->kv_changed != NULL && !cluster_kv_is_queued(s, key))
+        deps->kv_changed(deps->kv_arg, key, value, len);
 }
 
-int cluster_kv_recall_digest(struct cluster_store *s, struct node *n)
+void cluster_kv_recall_digest(struct cluster_store *s, struct node *n)
 {
     char key[KV_KEY_MAX];
     snprintf(key, sizeof(key), KV_DIGEST "%s", n->name);
     const struct kv_entry *entry = kv_find(&s->kv.stored, key);
-    if (entry == NULL || n->digest != NULL)
-        return 0;
-    return node_set_digest(n, entry->data, entry->len);
+    if (entry != NULL && n->digest == NULL)
+        node_set_digest(n, entry->data, entry->len);
 }
 
 static void remove_value(struct cluster_store *s, struct kv_entry *entry)
 {
-    (void)report_change(s, entry->key, "", 0); /* Reporting a deletion allocates no memory, so it cannot fail. */
+    report_change(s, entry->key, "", 0);
     kv_remove(&s->kv.stored, entry);
 }
 
-int cluster_kv_event(struct cluster_store *s, const char *key, const struct etcd_kv *kv, bool is_delete)
+void cluster_kv_event(struct cluster_store *s, const char *key, const struct etcd_kv *kv, bool is_delete)
 {
     struct kv *stored = &s->kv.stored;
     struct kv_entry *entry = kv_find(stored, key);
     if (is_delete || kv->value_len == 0) {
         if (entry != NULL)
             remove_value(s, entry);
-        return 0;
+        return;
     }
     bool is_same = entry != NULL && entry->len == kv->value_len && memcmp(entry->data, kv->value, entry->len) == 0;
     if (!is_same) {
-        int rc = kv_set(stored, key, kv->value, kv->value_len);
-        if (rc == ERR_NOMEM)
-            return rc;
-        if (rc != 0)
-            return 0; /* The entry is too large, so rollcall cannot have written it. */
+        if (kv_set(stored, key, kv->value, kv->value_len) != 0)
+            return; /* The entry is too large, so rollcall cannot have written it. */
         entry = kv_find(stored, key);
-        if (report_change(s, key, entry->data, entry->len) != 0) {
-            kv_remove(stored, entry); /* This makes the next resync report the value again. */
-            return ERR_NOMEM;
-        }
+        report_change(s, key, entry->data, entry->len);
     }
     entry->mark = s->replica.generation;
-    return 0;
 }
 
 void cluster_kv_sweep(struct cluster_store *s)

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/must.h"
+#include "base/xalloc.h"
 
 void lanes_init(struct lanes *l)
 {
@@ -24,9 +25,7 @@ struct list *lanes_get(struct lanes *l, const char *name, size_t len)
     LIST_FOR_EACH (struct lane, lane, &l->turns, link)
         if (strncmp(lane->name, name, len) == 0 && lane->name[len] == '\0')
             return &lane->items;
-    struct lane *added = calloc(1, sizeof(*added) + len + 1);
-    if (added == NULL)
-        return NULL;
+    struct lane *added = xcalloc(1, sizeof(*added) + len + 1);
     memcpy(added->name, name, len);
     list_init(&added->link);
     list_init(&added->items);

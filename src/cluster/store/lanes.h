@@ -21,8 +21,8 @@ struct lanes {
 
 void lanes_init(struct lanes *l);
 void lanes_fini(struct lanes *l); /* The lanes must be empty. */
-/* Returns the list of items of the lane whose name has `len` bytes, or NULL if out of memory. The lane is created if
- * necessary, and lasts until a lanes_rewind finds it empty. */
+/* Returns the list of items of the lane whose name has `len` bytes. The lane is created if necessary, and lasts until
+ * a lanes_rewind finds it empty. */
 struct list *lanes_get(struct lanes *l, const char *name, size_t len);
 /* Starts a pass over all items, and frees the empty lanes. Afterwards, all lanes are in l->turns. */
 void lanes_rewind(struct lanes *l);

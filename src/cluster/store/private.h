@@ -141,8 +141,8 @@ struct cluster_store {
 
 /* ── proxy.c ── */
 /* Proxies a renewal or check report to the lease owner. The result arrives as an update. If the owner has left, or this
- * node should take over the instance, the request fails without being sent. Returns 0 or ERR_NOMEM. */
-int proxy_submit(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
+ * node should take over the instance, the request fails without being sent. */
+void proxy_submit(struct cluster_store *s, const struct store_op *op);
 
 /* ── adopt.c ── */
 /* While the replica is current, asks the registry to adopt the instances of nodes without a session, to take imported
@@ -160,8 +160,8 @@ void cleanup_count_event(struct cluster_store *s, const struct etcd_kv *kv);
 /* Starts the periodic comparison of the replica with etcd, or sends its next read. A mismatch triggers a resync. */
 void audit_begin(struct cluster_store *s);
 
-/* Submits a delete of an instance key, whose result the registry does not wait for. Returns 0 or ERR_NOMEM. */
-int cleanup_delete_key(struct cluster_store *s, const struct key *k) MUST_CHECK;
+/* Submits a delete of an instance key, whose result the registry does not wait for. */
+void cleanup_delete_key(struct cluster_store *s, const struct key *k);
 
 /* ── forget.c ── */
 #define KV_FORGOTTEN KV_ANY_NODE_PREFIX "forgotten/" /* + NODE: an operator has removed that node on purpose. */
@@ -178,6 +178,8 @@ void cluster_kv_free(struct cluster_store *s);
 /* Implements store_vtable.kv_put: queues the value for a later write to etcd. Returns 0, the error of kv_set, or
  * ERR_UNAVAILABLE if only the leader may write the key and another node leads. */
 int cluster_kv_put(struct store *interface, const char *key, const void *value, size_t len);
+/* Queues a name or a token, or "" for a delete, under a key below KV_ANY_NODE_PREFIX, which every node may write. */
+void cluster_kv_put_node_value(struct cluster_store *s, const char *key, const char *text);
 /* Implements store_vtable.kv_load: visits the values in etcd, then those in flight, then the queued ones, so a key may
  * be visited again with a newer value. Stops at the first error of `each` and returns it. */
 int cluster_kv_load(struct store *interface, kv_visit_fn *each, void *arg, struct err *e);
@@ -186,10 +188,10 @@ void cluster_kv_begin(struct cluster_store *s);
 /* Drops the unsaved values that only the leader may write, if another node leads. */
 void cluster_kv_drop_if_other_leads(struct cluster_store *s);
 /* Applies an event for `key` below KEY_STATE to the replica, and reports a changed value to the kv_changed callback. An
- * empty value counts as a delete, and an oversized one is ignored. Returns 0 or ERR_NOMEM. */
-int cluster_kv_event(struct cluster_store *s, const char *key, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
-/* Gives the node its digest, if that arrived before the node was known. Returns 0 or ERR_NOMEM. */
-int cluster_kv_recall_digest(struct cluster_store *s, struct node *n) MUST_CHECK;
+ * empty value counts as a delete, and an oversized one is ignored. */
+void cluster_kv_event(struct cluster_store *s, const char *key, const struct etcd_kv *kv, bool is_delete);
+/* Gives the node its digest, if that arrived before the node was known. */
+void cluster_kv_recall_digest(struct cluster_store *s, struct node *n);
 void cluster_kv_sweep(struct cluster_store *s); /* Removes the values that a completed resync did not find. */
 
 #endif

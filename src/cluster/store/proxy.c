@@ -8,6 +8,8 @@
 
 #include <string.h>
 
+#include "base/xalloc.h"
+
 #define PROXY_MS 1000 /* Timeout of a proxied request, during which the client waits. */
 
 /* Completes a proxied request for the registry: with UPDATE_DONE and the owner's reply, or with UPDATE_FAILED if the
@@ -24,7 +26,7 @@ static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
     }
     i->update.lease_ms = lease_ms;
     if (code != 0 && text != NULL)
-        i->text = strdup(text);
+        i->text = xstrdup(text);
     const char *message = i->text;
     if (message == NULL)
         message = err_string(code);
@@ -43,14 +45,12 @@ static bool decide_takeover(struct cluster_store *s, const struct store_op *op, 
     return adopt_claim_takeover(s, owner);
 }
 
-/* Takes a slot for the request from its token's share, and sets i->share. Returns false if the share is used up or
- * memory runs out. Clients without a token have the large share of the administrators. */
+/* Takes a slot for the request from its token's share, and sets i->share. Returns false if the share is used up.
+ * Clients without a token have the large share of the administrators. */
 static bool take_slot(struct cluster_store *s, const struct store_op *op, struct item *i)
 {
     const char *token = actor_is_named(op->actor) ? op->actor->token : NULL;
     struct fair_share *share = fair_get(&s->proxy_slots, token, op->service);
-    if (share == NULL)
-        return false;
     if (!fair_is_full(&s->proxy_slots, share)) {
         fair_start(share, &i->link);
         i->share = share;
@@ -70,17 +70,15 @@ static void send_request(struct cluster_store *s, const struct store_op *op, con
     peers->vtable->request(peers, &to, &q, PROXY_MS, on_reply, i);
 }
 
-int proxy_submit(struct cluster_store *s, const struct store_op *op)
+void proxy_submit(struct cluster_store *s, const struct store_op *op)
 {
     const struct node *owner = node_of_info(s->membership, op->remote_owner);
     struct item *i = item_new(UPDATE_DONE, op->ticket);
-    if (i == NULL)
-        return ERR_NOMEM;
     i->store = s;
     i->is_bound = cluster_store_is_bound(s, op->service, op->id);
     if (!node_has_session(owner) || node_is_self(owner)) {
         on_reply(i, ERR_UNAVAILABLE, 0, "the node that owns this lease has left the cluster");
-        return 0;
+        return;
     }
     bool takes_over = false;
     if (!i->is_bound)
@@ -91,5 +89,4 @@ int proxy_submit(struct cluster_store *s, const struct store_op *op)
         send_request(s, op, owner, i);
     else
         on_reply(i, ERR_UNAVAILABLE, 0, "too many requests are waiting for other nodes");
-    return 0;
 }

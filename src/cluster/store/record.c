@@ -225,8 +225,6 @@ int record_read(struct record_reader *r, const char *path, const char *value, si
     buf_reset(&r->text);
     buf_append(&r->text, value, len);
     buf_putc(&r->text, '\0');
-    if (r->text.failed)
-        return err_set_code(e, ERR_NOMEM);
     int rc = fields_parse(rows, N_ROWS, (char *)r->text.data, &h, &attributes, e);
     if (rc != 0)
         return rc;

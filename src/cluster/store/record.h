@@ -55,7 +55,7 @@ bool record_path_is_valid(const char *path);
 /* Appends the etcd value for `op`: a put, or a delete that blocks re-registration. `wall_ms` is the current time. */
 void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms, struct buf *out);
 /* Parses and validates an untrusted value, whose names must match `path`. The strings in `out` are valid until the next
- * call. Returns 0, ERR_NOMEM, or ERR_FORMAT, ERR_BADARG or ERR_LIMIT for an invalid value. */
+ * call. Returns 0, or ERR_FORMAT, ERR_BADARG or ERR_LIMIT for an invalid value. */
 int record_read(struct record_reader *r, const char *path, const char *value, size_t len, struct record *out,
                 struct err *e) MUST_CHECK;
 void record_reader_fini(struct record_reader *r);

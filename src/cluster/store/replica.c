@@ -19,9 +19,8 @@
 /* ── completing a resync ── */
 
 /* Removes the instances and settings that the resync did not find from the key table, and queues their removal for the
- * registry. One that was lost in an etcd restore stays if it will be written again (adopt.c, settings.c). Returns 0 or
- * ERR_NOMEM. */
-static int sweep_keys(struct cluster_store *s)
+ * registry. One that was lost in an etcd restore stays if it will be written again (adopt.c, settings.c). */
+static void sweep_keys(struct cluster_store *s)
 {
     static const struct store_record removal = {.reason = CHANGE_DEREGISTERED};
     MAP_FOR_EACH_SAFE (struct key, k, &s->keys.by_path, by_path) {
@@ -29,45 +28,33 @@ static int sweep_keys(struct cluster_store *s)
         bool can_be_rewritten = k->owner != NULL || k->is_recoverable;
         if (was_found || (k->is_lost && can_be_rewritten))
             continue;
-        if (key_path_is_valid(k->path)) {
-            int rc = updates_add(s, k->path, &removal, s->replica.resync_revision, 0);
-            if (rc != 0)
-                return rc;
-        }
+        if (key_path_is_valid(k->path))
+            updates_add(s, k->path, &removal, s->replica.resync_revision, 0);
         key_free(s, k);
         if (s->counts.resyncs > 0)
             s->counts.repaired++;
     }
-    return 0;
 }
 
-/* Treats the node keys that the resync did not find as deleted. Returns 0 or ERR_NOMEM. */
-static int sweep_nodes(struct cluster_store *s)
+/* Treats the node keys that the resync did not find as deleted. */
+static void sweep_nodes(struct cluster_store *s)
 {
     const struct etcd_kv deletion = {.mod_revision = s->replica.resync_revision};
     LIST_FOR_EACH (struct key_owner, owner, &s->keys.owners, link) {
         bool was_found = owner->generation == s->replica.generation;
         bool was_expected = node_has_session(owner->node) || owner == s->keys.self;
-        if (was_found || !was_expected)
-            continue;
-        int rc = event_for_node(s, owner->node->name, &deletion, true);
-        if (rc != 0)
-            return rc;
+        if (was_expected && !was_found)
+            event_for_node(s, owner->node->name, &deletion, true);
     }
-    return 0;
 }
 
-/* Removes what etcd no longer has, and ends the resync. Returns 0 or ERR_NOMEM. */
-static int complete_resync(struct cluster_store *s)
+/* Removes what etcd no longer has, and ends the resync. */
+static void complete_resync(struct cluster_store *s)
 {
     struct cluster_replica *replica = &s->replica;
     char n_keys[24];
-    int rc = sweep_keys(s);
-    if (rc != 0)
-        return rc;
-    rc = sweep_nodes(s);
-    if (rc != 0)
-        return rc;
+    sweep_keys(s);
+    sweep_nodes(s);
     snprintf(n_keys, sizeof(n_keys), "%zu", s->keys.by_path.len - s->keys.n_settings);
     context_log(s->ctx, LOG_LEVEL_INFO, "sync_completed", n_keys, "");
     cluster_kv_sweep(s);
@@ -78,7 +65,6 @@ static int complete_resync(struct cluster_store *s)
     retry_reset(&replica->retry);
     s->counts.resyncs++;
     s->freshness.read_ms = 0; /* Check immediately whether the replica is up to date. */
-    return 0;
 }
 
 /* ── reading pages ── */
@@ -115,20 +101,15 @@ static void continue_after(struct cluster_replica *replica, const struct etcd_kv
 }
 
 /* Applies the keys of one page of a resync. The last page completes the resync, and any other sets the start of the
- * next. Returns 0, ERR_NOMEM, or ERR_UNAVAILABLE if etcd was replaced since the first page. */
-static int apply_page(struct cluster_store *s, const struct etcd_range_result *page)
+ * next. */
+static void apply_page(struct cluster_store *s, const struct etcd_range_result *page)
 {
-    if (page->header.cluster != s->epoch.cluster)
-        return ERR_UNAVAILABLE;
-    for (size_t i = 0; i < page->n; i++) {
-        int rc = event_from_resync(s, &page->kvs[i]);
-        if (rc != 0)
-            return rc;
-    }
+    for (size_t i = 0; i < page->n; i++)
+        event_from_resync(s, &page->kvs[i]);
     if (!page->more || page->n == 0)
-        return complete_resync(s);
-    continue_after(&s->replica, &page->kvs[page->n - 1]);
-    return 0;
+        complete_resync(s);
+    else
+        continue_after(&s->replica, &page->kvs[page->n - 1]);
 }
 
 /* Schedules a new resync from the first page. `etcd_code` is the result of the latest read. If its response was too
@@ -137,7 +118,7 @@ static void retry_resync(struct cluster_store *s, int etcd_code)
 {
     struct cluster_replica *replica = &s->replica;
     bool is_initial_load = s->counts.resyncs == 0;
-    bool was_too_large = etcd_code == ERR_NOMEM;
+    bool was_too_large = etcd_code == ERR_SPACE;
     if (was_too_large && (PAGE >> replica->page_shift) > PAGE_MIN)
         replica->page_shift += 2; /* A quarter of the size. */
     /* etcd may have no quorum. During the initial load only, every other retry accepts a member's stale data. */
@@ -159,8 +140,10 @@ void replica_receive_page(struct cluster_store *s, int code, const struct etcd_r
             return; /* The resync restarts once etcd has a usable epoch. */
         begin_resync(s, page->header.revision);
     }
-    if (apply_page(s, page) != 0)
+    if (page->header.cluster != s->epoch.cluster) /* etcd was replaced since the first page. */
         retry_resync(s, 0);
+    else
+        apply_page(s, page);
 }
 
 static void on_page(void *arg, int code, const char *reason, const struct etcd_range_result *page)
@@ -208,12 +191,12 @@ static void on_watch_ended(void *arg, int code, const char *reason)
     retry_later(s->ctx, &s->replica.retry);
     if (code == ERR_NOTFOUND)
         replica_resync(s, "etcd has compacted the revisions needed to resume the watch");
-    if (code == ERR_NOMEM)
+    if (code == ERR_SPACE)
         replica_resync(s, "the missed changes are too large for one watch response");
     context_wake(s->ctx);
 }
 
-/* Watches the cluster's prefix from the first revision not yet received. If out of memory, schedules a retry. */
+/* Watches the cluster's prefix from the first revision not yet received. */
 static void start_watch(struct cluster_store *s)
 {
     struct etcd *etcd = s->ctx->deps.etcd;
@@ -228,10 +211,7 @@ static void start_watch(struct cluster_store *s)
     const struct etcd_watch_handler handler = {.arg = s, .events = events_received, .ended = on_watch_ended};
     s->replica.activity_ms = s->ctx->now_ms;
     s->replica.watcher = etcd->vtable->watch(etcd, &watch, &handler);
-    if (s->replica.watcher == NULL)
-        retry_later(s->ctx, &s->replica.retry);
-    else
-        context_wake(s->ctx); /* Queued writes may be waiting for the watch. */
+    context_wake(s->ctx); /* Queued writes may be waiting for the watch. */
 }
 
 bool replica_may_read_page(const struct cluster_store *s)

@@ -83,14 +83,14 @@ bool replica_may_read_page(const struct cluster_store *s);
 void replica_receive_page(struct cluster_store *s, int code, const struct etcd_range_result *page);
 
 /* ── events.c ── */
-/* Applies one key that a resync has read. Returns 0 or ERR_NOMEM. */
-int event_from_resync(struct cluster_store *s, const struct etcd_kv *kv) MUST_CHECK;
+/* Applies one key that a resync has read. */
+void event_from_resync(struct cluster_store *s, const struct etcd_kv *kv);
 /* For the audit: returns true if the replica has an older version of this instance or setting key, or lacks it although
  * no key was deleted during the audit. Returns false for any other kind of key. */
 bool event_is_missing(const struct cluster_store *s, const struct etcd_kv *kv);
 /* Applies a change of the key nodes/NAME to the membership; an invalid name is ignored. If the node has no session, its
- * instances are due for an adoption scan. If it is this node, in-flight writes are requeued. Returns 0 or ERR_NOMEM. */
-int event_for_node(struct cluster_store *s, const char *name, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
+ * instances are due for an adoption scan. If it is this node, in-flight writes are requeued. */
+void event_for_node(struct cluster_store *s, const char *name, const struct etcd_kv *kv, bool is_delete);
 /* Watch callback that applies the events, one revision at a time, until a resync becomes necessary. Events from another
  * etcd cluster trigger one. `arg` is the store. */
 void events_received(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n);

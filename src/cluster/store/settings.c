@@ -36,10 +36,9 @@ int settings_preload(struct cluster_store *s, const struct store_record *saved)
     char path[KEY_MAX];
     setting_path(saved->setting, path);
     struct key *k = key_find_or_add(s, path);
-    if (k == NULL)
-        return ERR_NOMEM;
     k->version = setting_version_floor(saved->setting);
-    return updates_add(s, path, saved, 0, 1); /* The lowest public revision that is not 0. */
+    updates_add(s, path, saved, 0, 1); /* The lowest public revision that is not 0. */
+    return 0;
 }
 
 /* A node that learns late of a restore may have missed the deletion of a setting, and writing it again would undo that.
@@ -66,8 +65,7 @@ void settings_rewrite_lost(struct cluster_store *s, size_t max)
             return;
         if (!k->is_lost || write_find(s, k->path) != NULL)
             continue;
-        if (updates_request_rewrite(s, k->path) != 0)
-            return; /* The next attempt may have the memory. */
+        updates_request_rewrite(s, k->path);
         n_started++;
     }
 }

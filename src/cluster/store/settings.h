@@ -11,7 +11,7 @@
 /* After key_put, records that etcd has this valid value for a setting's key. NULL stands for an invalid one. */
 void settings_track_value(struct cluster_store *s, struct key *k, const char *value, size_t len);
 
-/* Queues a setting of the local snapshot for the registry. Returns 0, ERR_FORMAT or ERR_NOMEM. */
+/* Queues a setting of the local snapshot for the registry. Returns 0 or ERR_FORMAT. */
 int settings_preload(struct cluster_store *s, const struct store_record *saved) MUST_CHECK;
 /* Called when a resync begins. If the recovery period after an etcd restore is over, marks the settings that etcd has
  * lost as not recoverable, so that this node removes them instead of writing them again. Otherwise does nothing. */

@@ -5,6 +5,7 @@
 
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "cluster/membership/messages.h"
 
 /* ── lifecycle ── */
@@ -12,9 +13,7 @@
 struct cluster_store *cluster_store_new(struct cluster_context *ctx, struct membership *m,
                                         cluster_store_failure_fn *on_saved_failure, void *arg)
 {
-    struct cluster_store *s = calloc(1, sizeof(*s));
-    if (s == NULL)
-        return NULL;
+    struct cluster_store *s = xcalloc(1, sizeof(*s));
     s->interface.vtable = &store_cluster;
     s->ctx = ctx;
     s->membership = m;
@@ -31,17 +30,12 @@ struct cluster_store *cluster_store_new(struct cluster_context *ctx, struct memb
     kv_init(&s->kv.sending);
     kv_init(&s->kv.unsaved);
     fair_init(&s->proxy_slots, ctx->options.max_proxied, context_hash(ctx, "proxy slots"));
-    if (keys_init(s) != 0) {
-        cluster_store_free(s);
-        return NULL;
-    }
+    keys_init(s);
     return s;
 }
 
 void cluster_store_free(struct cluster_store *s)
 {
-    if (s == NULL)
-        return;
     replica_end_watch(s);
     feed_server_free(s);
     buf_fini(&s->feed.response);
@@ -125,14 +119,13 @@ int cluster_store_preload(struct cluster_store *s, const struct store_record *sa
         return ERR_FORMAT;
     record_path(saved->service, saved->id, path);
     struct key *k = key_find_or_add(s, path);
-    if (k == NULL)
-        return ERR_NOMEM;
     k->was_critical = saved->state == STATE_CRITICAL;
     k->binding = key_binding_of(s, saved->spec, record_verdict(saved));
     s->snapshot_revision = snapshot_revision;
     struct store_record update = *saved;
     update.remote_owner = &s->keys.self->node->info;
-    return updates_add(s, path, &update, 0, PRELOADED_REVISION);
+    updates_add(s, path, &update, 0, PRELOADED_REVISION);
+    return 0;
 }
 
 /* The initial load ends the assumed session of every key owner whose key it does not find. */
@@ -141,10 +134,8 @@ int cluster_store_preload_node(struct cluster_store *s, const char *name, const 
 {
     if (!node_name_is_valid(name))
         return ERR_FORMAT;
-    struct key_owner *owner = key_owner_find_or_add(s, name);
-    if (owner == NULL)
-        return ERR_NOMEM;
-    return node_assume_key(owner->node, address, token, ns_offer);
+    node_assume_key(key_owner_find_or_add(s, name)->node, address, token, ns_offer);
+    return 0;
 }
 
 /* ── store interface ── */
@@ -154,8 +145,8 @@ struct store *cluster_store_interface(struct cluster_store *s)
     return &s->interface;
 }
 
-/* Implements store_vtable.submit. Returns 0 if the operation is accepted or ignored, or ERR_NOMEM. A removal after
- * failed checks (CHANGE_REMOVED) gets ERR_UNAVAILABLE unless this node is known to reach its peers. */
+/* Implements store_vtable.submit. Returns 0 if the operation is accepted or ignored. A removal after failed checks
+ * (CHANGE_REMOVED) gets ERR_UNAVAILABLE unless this node is known to reach its peers. */
 static int submit(struct store *interface, const struct store_op *op)
 {
     struct cluster_store *s = CONTAINER_OF(interface, struct cluster_store, interface);
@@ -166,15 +157,20 @@ static int submit(struct store *interface, const struct store_op *op)
         /* To an isolated node, all instances look dead. */
         if (op->reason == CHANGE_REMOVED && !membership_confirm_contact(s->membership))
             return ERR_UNAVAILABLE;
-        return writes_submit(s, op);
+        writes_submit(s, op);
+        break;
     case STORE_PROXY:
-        return proxy_submit(s, op);
+        proxy_submit(s, op);
+        break;
     case STORE_SYNC:
         if (op->is_deregistration)
-            return writes_submit_barrier(s, op);
-        return freshness_sync(s, op);
+            writes_submit_barrier(s, op);
+        else
+            freshness_sync(s, op);
+        break;
     case STORE_SETTING:
-        return writes_submit_setting(s, op);
+        writes_submit_setting(s, op);
+        break;
     case STORE_HEALTH:
         break; /* The health of static (file-defined) instances is not shared with other nodes. */
     }

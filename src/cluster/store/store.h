@@ -15,10 +15,10 @@ struct cluster_store;
  * the instance's state in the snapshot. Returns true if the callee knows of a failure and will keep it critical. */
 typedef bool cluster_store_failure_fn(void *arg, const struct store_record *r, bool was_critical);
 
-/* Borrows `ctx` and `m`. Returns NULL if out of memory. */
+/* Borrows `ctx` and `m`. */
 struct cluster_store *cluster_store_new(struct cluster_context *ctx, struct membership *m,
                                         cluster_store_failure_fn *on_saved_failure, void *arg);
-void cluster_store_free(struct cluster_store *s); /* Cancels the watch. Accepts NULL. */
+void cluster_store_free(struct cluster_store *s); /* Cancels the watch. */
 struct store *cluster_store_interface(struct cluster_store *s);
 
 /* ── each event loop iteration ── */
@@ -59,7 +59,7 @@ void cluster_store_status(const struct cluster_store *s, struct cluster_status *
 bool cluster_store_may_preload(const struct cluster_store *s);
 bool cluster_store_has_preloaded(const struct cluster_store *s); /* A local snapshot has provided instances. */
 /* Queues an instance or a setting from the local snapshot for the registry. It lasts until the initial load, and is
- * never written to etcd. Returns 0, ERR_NOMEM or ERR_FORMAT. */
+ * never written to etcd. Returns 0 or ERR_FORMAT. */
 int cluster_store_preload(struct cluster_store *s, const struct store_record *saved,
                           uint64_t snapshot_revision) MUST_CHECK;
 /* The same for a node and its key. */
@@ -74,16 +74,16 @@ bool cluster_revision_is_newer(uint64_t revision, uint64_t than);
 /* ── the owners of instances ── */
 
 bool cluster_store_is_bound(const struct cluster_store *s, const char *service, const char *id); /* It is host-bound. */
-/* Asks the registry to make this node the owner. Returns 0 or ERR_NOMEM. */
-int cluster_store_take_over(struct cluster_store *s, const char *service, const char *id) MUST_CHECK;
+/* Asks the registry to make this node the owner. */
+void cluster_store_take_over(struct cluster_store *s, const char *service, const char *id);
 /* While rebalancing is suspended, this node takes no instances from overloaded nodes. */
 void cluster_store_suspend_rebalancing(struct cluster_store *s, bool is_suspended);
 
 /* ── key-value state ── */
 
 /* Queues a write to etcd that tells all nodes that `n` has replied to a ping although it has no session, which restarts
- * its grace period. Returns 0 or an error. */
-int cluster_store_save_reached(struct cluster_store *s, const struct node *n);
+ * its grace period. */
+void cluster_store_save_reached(struct cluster_store *s, const struct node *n);
 void cluster_store_publish_digest(struct cluster_store *s, const char *digest); /* See cluster_publish_digest. */
 /* See cluster_forget. */
 int cluster_store_forget(struct cluster_store *s, const char *name, struct err *e) MUST_CHECK;

@@ -1,14 +1,13 @@
 /* Each poll returns one update, which the registry processes before it polls again, so every write that it submits is
  * based on all updates delivered so far. Writes are sent only when the queue is empty. This ensures that a write is
- * never sent after an event that conflicts with it.
- *
- * If an event cannot be queued for lack of memory, the caller triggers a resync. */
+ * never sent after an event that conflicts with it. */
 #include "cluster/store/private.h"
 
 #include <string.h>
 
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/xalloc.h"
 
 void updates_init(struct update_queue *q)
 {
@@ -56,8 +55,8 @@ static void set_names(struct item *i)
     i->record.id = slash + 1;
 }
 
-/* Points the item's record to a copy of its setting or, if it has none, to a deletion. Returns 0 or ERR_NOMEM. */
-static int set_setting(struct item *i)
+/* Points the item's record to a copy of its setting or, if it has none, to a deletion. */
+static void set_setting(struct item *i)
 {
     struct registry_setting setting;
     if (i->record.setting != NULL) {
@@ -67,40 +66,27 @@ static int set_setting(struct item *i)
         must(is_valid);
     }
     i->setting = setting_copy(&setting);
-    if (i->setting == NULL)
-        return ERR_NOMEM;
     i->record.setting = i->setting;
-    return 0;
 }
 
-/* Creates an update for the valid `path` with a copy of `r`, or returns NULL if out of memory. The strings of the copy
- * belong to the item. */
+/* Creates an update for the valid `path` with a copy of `r`. The strings of the copy belong to the item. */
 static struct item *item_for_path(enum store_update_kind kind, const char *path, const struct store_record *r)
 {
     struct item *i = item_new(kind, 0);
-    if (i == NULL)
-        return NULL;
-    i->text = strdup(path);
+    i->text = xstrdup(path);
     if (r->actor != NULL)
         i->actor = actor_copy(r->actor);
-    int rc = check_output_copy(r->health_reason, &i->health_reason);
-    bool lacks_actor = r->actor != NULL && i->actor == NULL;
-    if (rc != 0 || i->text == NULL || lacks_actor) {
-        item_free(i);
-        return NULL;
-    }
+    i->health_reason = check_output_copy(r->health_reason);
     i->record = *r;
     i->record.health_reason = i->health_reason;
     i->record.actor = i->actor;
     if (r->spec != NULL)
         i->record.spec = spec_ref(r->spec);
     i->update.record = &i->record;
-    if (!path_is_setting(path)) {
+    if (path_is_setting(path))
+        set_setting(i);
+    else
         set_names(i);
-    } else if (set_setting(i) != 0) {
-        item_free(i);
-        return NULL;
-    }
     return i;
 }
 
@@ -136,12 +122,10 @@ static bool report_saved_failure(const struct cluster_store *s, const char *path
     return k != NULL && s->on_saved_failure(s->failure_arg, r, k->was_critical);
 }
 
-int updates_add(struct cluster_store *s, const char *path, const struct store_record *r, int64_t revision,
-                size_t position)
+void updates_add(struct cluster_store *s, const char *path, const struct store_record *r, int64_t revision,
+                 size_t position)
 {
     struct item *i = item_for_path(UPDATE_REPLICATED, path, r);
-    if (i == NULL)
-        return ERR_NOMEM;
     i->record.revision = epoch_public_revision(s, revision, position);
     i->update.revision = i->record.revision;
     i->record.has_failed_since = report_saved_failure(s, path, &i->record);
@@ -152,17 +136,13 @@ int updates_add(struct cluster_store *s, const char *path, const struct store_re
         i->revision = s->replica.resync_revision;
     list_push(&s->updates.events, &i->link);
     cancel_conflicting_write(s, path, i);
-    return 0;
 }
 
-int updates_request_rewrite(struct cluster_store *s, const char *path)
+void updates_request_rewrite(struct cluster_store *s, const char *path)
 {
     enum store_update_kind kind = key_is_bound(s, path) ? UPDATE_STRANDED : UPDATE_ORPHANED;
     struct item *i = item_for_path(kind, path, &(struct store_record){0});
-    if (i == NULL)
-        return ERR_NOMEM;
     item_complete(s, i, kind, 0, NULL);
-    return 0;
 }
 
 /* ── delivery ── */
@@ -184,7 +164,6 @@ static void recheck_conflict(struct cluster_store *s, const struct item *i)
 
 void updates_finish_delivery(struct cluster_store *s)
 {
-    recheck_conflict(s, s->updates.delivering);
     item_free(s->updates.delivering);
     s->updates.delivering = NULL;
 }

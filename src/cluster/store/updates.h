@@ -27,7 +27,7 @@ struct update_queue {
     struct item *delivering; /* The update that the last poll returned. */
 };
 
-/* Allocates an update for the request identified by `ticket`. Returns NULL if out of memory. */
+/* Allocates an update for the request identified by `ticket`. */
 struct item *item_new(enum store_update_kind kind, uint64_t ticket);
 void item_free(struct item *i); /* Unlinks and frees an item, or the write that embeds it. Accepts NULL. */
 void items_free(struct list *items);
@@ -39,19 +39,17 @@ void updates_free(struct update_queue *q);
 /* Returns the etcd revision up to which the registry has received all changes. */
 int64_t updates_delivered(const struct cluster_store *s);
 /* Queues the current state of an instance or a setting for the registry, and takes a reference to its spec. For a
- * deletion, `r` needs neither names nor a setting, because `path` supplies them. Returns 0 or ERR_NOMEM. A pending
- * write that conflicts with it is cancelled. */
-int updates_add(struct cluster_store *s, const char *path, const struct store_record *r, int64_t revision,
-                size_t position) MUST_CHECK;
+ * deletion, `r` needs neither names nor a setting, because `path` supplies them. A pending write that conflicts with
+ * it is cancelled. */
+void updates_add(struct cluster_store *s, const char *path, const struct store_record *r, int64_t revision,
+                 size_t position);
 /* Queues an update that makes the registry write the key at `path` again: a movable instance with this node as its
- * owner, a host-bound instance (UPDATE_STRANDED) without a change of owner, or a lost setting. Returns 0 or
- * ERR_NOMEM. */
-int updates_request_rewrite(struct cluster_store *s, const char *path) MUST_CHECK;
+ * owner, a host-bound instance (UPDATE_STRANDED) without a change of owner, or a lost setting. */
+void updates_request_rewrite(struct cluster_store *s, const char *path);
 /* Takes the next update from the queue, results before events, and keeps it in updates.delivering. Cancels a pending
  * write that conflicts with it. Returns NULL if there is none. */
 const struct item *updates_begin_delivery(struct cluster_store *s);
-/* Frees the update from the previous poll. Checks for conflicts again, because a registry that was out of memory may
- * have processed the update late. */
+/* Frees the update from the previous poll. */
 void updates_finish_delivery(struct cluster_store *s);
 
 #endif

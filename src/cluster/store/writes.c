@@ -25,6 +25,7 @@
 
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/xalloc.h"
 
 #define WRITE_MS     4000         /* Timeout of a write, from its submission. Shorter than the client timeout of 5 s. */
 #define BATCHES_MAX  8            /* Maximum transactions in flight. Further writes accumulate in the queue. */
@@ -178,7 +179,7 @@ void write_abandon(struct cluster_store *s, struct write *w)
 /* ── submission ── */
 
 /* Returns the owner that the write names: the node of a host-bound instance, or the operation's owner, or else this
- * node. Adds an unknown node to the table. Returns NULL if out of memory. */
+ * node. Adds an unknown node to the table. */
 static struct key_owner *owner_to_write(struct cluster_store *s, const struct store_op *op)
 {
     if (op->kind == STORE_PUT && spec_is_bound(op->spec))
@@ -188,15 +189,13 @@ static struct key_owner *owner_to_write(struct cluster_store *s, const struct st
     return s->keys.self;
 }
 
-/* Allocates a write of `op` to `path` below `directory`. A NULL value deletes the key. NULL if out of memory. */
+/* Allocates a write of `op` to `path` below `directory`. A NULL value deletes the key. */
 static struct write *write_new(struct cluster_store *s, const struct store_op *op, const char *directory,
                                const char *path, const char *value, size_t value_len)
 {
     char key[KEY_MAX];
     size_t key_len = context_key(s->ctx, directory, path, key);
-    struct write *w = calloc(1, sizeof(*w) + key_len + 1 + value_len);
-    if (w == NULL)
-        return NULL;
+    struct write *w = xcalloc(1, sizeof(*w) + key_len + 1 + value_len);
     list_init(&w->item.link);
     memcpy(w->key, key, key_len + 1);
     w->key_len = key_len;
@@ -209,18 +208,13 @@ static struct write *write_new(struct cluster_store *s, const struct store_op *o
     w->writes_barrier = op->is_deregistration;
     w->item.deadline_ms = s->ctx->now_ms + WRITE_MS;
     w->item.update.ticket = op->ticket;
-    if (op->actor != NULL) {
+    if (op->actor != NULL)
         w->item.actor = actor_copy(op->actor);
-        if (w->item.actor == NULL) {
-            free(w);
-            return NULL;
-        }
-    }
     return w;
 }
 
 /* Returns a new write that puts an instance, deletes it, or replaces it with a re-registration block (a delete with
- * hold_ms). Returns NULL if out of memory. */
+ * hold_ms). */
 static struct write *encode_write(struct cluster_store *s, const struct store_op *op, const char *owner)
 {
     char path[RECORD_PATH_MAX];
@@ -229,13 +223,11 @@ static struct write *encode_write(struct cluster_store *s, const struct store_op
         return write_new(s, op, KEY_INSTANCES, path, NULL, 0);
     buf_reset(&s->value);
     record_write(op, owner, s->ctx->wall_ms, &s->value);
-    if (s->value.failed)
-        return NULL;
     return write_new(s, op, KEY_INSTANCES, path, (const char *)s->value.data, s->value.len);
 }
 
 /* Returns the lane of the token that requested the operation, or else of the token that registered the instance. All
- * other writes share one lane. Returns NULL if out of memory. */
+ * other writes share one lane. */
 static struct list *lane_of(struct cluster_store *s, const struct store_op *op)
 {
     const char *token = actor_token(op->actor);
@@ -247,31 +239,20 @@ static struct list *lane_of(struct cluster_store *s, const struct store_op *op)
     return lanes_get(&s->writes.queued, author, strlen(author));
 }
 
-/* Indexes a new write by its path and queues it for sending. An earlier write to the same key is cancelled. Returns 0,
- * or frees the write and returns ERR_NOMEM. */
-static int add_pending(struct cluster_store *s, const struct store_op *op, struct write *w)
+/* Indexes a new write by its path and queues it for sending. An earlier write to the same key is cancelled. */
+static void add_pending(struct cluster_store *s, const struct store_op *op, struct write *w)
 {
-    struct list *lane = lane_of(s, op);
-    if (lane == NULL) {
-        item_free(&w->item);
-        return ERR_NOMEM;
-    }
     struct write *earlier = write_find(s, w->path);
     if (earlier != NULL) /* A second write to a key means that the registry has abandoned the first. */
         write_abandon(s, earlier);
     map_insert(&s->writes.by_path, &w->by_path, context_hash(s->ctx, w->path));
-    list_push(lane, &w->item.link);
-    return 0;
+    list_push(lane_of(s, op), &w->item.link);
 }
 
-int writes_submit(struct cluster_store *s, const struct store_op *op)
+void writes_submit(struct cluster_store *s, const struct store_op *op)
 {
     struct key_owner *owner = owner_to_write(s, op);
-    if (owner == NULL)
-        return ERR_NOMEM;
     struct write *w = encode_write(s, op, owner->node->name);
-    if (w == NULL)
-        return ERR_NOMEM;
     if (owner != s->keys.self)
         w->item.update.remote_owner = &owner->node->info;
     if (op->kind == STORE_DELETE) {
@@ -282,28 +263,24 @@ int writes_submit(struct cluster_store *s, const struct store_op *op)
         w->owner = owner;
         w->binding = key_binding_of(s, op->spec, verdict_of(op->state, op->finding));
     }
-    return add_pending(s, op, w);
+    add_pending(s, op, w);
 }
 
-int writes_submit_barrier(struct cluster_store *s, const struct store_op *op)
+void writes_submit_barrier(struct cluster_store *s, const struct store_op *op)
 {
     char path[RECORD_PATH_MAX];
     record_path(op->service, op->id, path);
     struct write *w = write_new(s, op, KEY_INSTANCES, path, NULL, 0);
-    if (w == NULL)
-        return ERR_NOMEM;
     w->is_barrier_only = true;
-    return add_pending(s, op, w);
+    add_pending(s, op, w);
 }
 
-int writes_submit_setting(struct cluster_store *s, const struct store_op *op)
+void writes_submit_setting(struct cluster_store *s, const struct store_op *op)
 {
     char path[KEY_MAX];
     setting_path(op->setting, path);
     struct write *w = write_new(s, op, KEY_SETTINGS, path, op->setting->value, op->setting->len);
-    if (w == NULL)
-        return ERR_NOMEM;
-    return add_pending(s, op, w);
+    add_pending(s, op, w);
 }
 
 /* ── overload ── */
@@ -613,9 +590,7 @@ void writes_send(struct cluster_store *s)
     if (fence == 0 || !replica_is_watching(s) || has_batch_in_doubt(q))
         return;
     while (has_queued_writes(q) && has_room_in_flight(s)) {
-        struct batch *b = malloc(sizeof(*b));
-        if (b == NULL)
-            return; /* Later event loop iterations retry until the writes time out. */
+        struct batch *b = xmalloc(sizeof(*b));
         q->last_batch++;
         *b = (struct batch){.store = s, .number = q->last_batch, .fence = fence};
         list_init(&b->writes);

@@ -58,14 +58,13 @@ void writes_init(struct write_queue *q);
 void writes_free(struct write_queue *q);
 
 /* Encodes a put or delete of an instance and queues it for writes_send. Cancels an earlier pending write to the same
- * key. Returns 0 or ERR_NOMEM. */
-int writes_submit(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
+ * key. */
+void writes_submit(struct cluster_store *s, const struct store_op *op);
 /* Queues a write of the barrier alone, for a DEREGISTER that finds no instance. Its result follows the events of all
- * earlier commits, so it also serves as STORE_SYNC. Returns 0 or ERR_NOMEM. */
-int writes_submit_barrier(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
-/* Queues a put or delete of a setting for writes_send. Cancels an earlier pending write to the same key. Returns 0 or
- * ERR_NOMEM. */
-int writes_submit_setting(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
+ * earlier commits, so it also serves as STORE_SYNC. */
+void writes_submit_barrier(struct cluster_store *s, const struct store_op *op);
+/* Queues a put or delete of a setting for writes_send. Cancels an earlier pending write to the same key. */
+void writes_submit_setting(struct cluster_store *s, const struct store_op *op);
 /* Sends the queued writes in batches, as far as etcd keeps up with them. Does nothing unless this node holds its node
  * key, the watch is running and no batch is in doubt. */
 void writes_send(struct cluster_store *s);

@@ -5,33 +5,28 @@
  * and extend the changelog. The reply is delivered only after those names are published.
  *
  * Only replies and operations that the store rejected outlive their step. They are moved to the front of the effects
- * vector, so queueing them needs no allocation.
+ * vector.
  *
  * Error handling:
  * - An operation that the store rejects on submission is reported to the registry as failed at the end of the
  *   iteration. It is not ordered relative to the store's updates.
- * - A step that runs out of memory changes nothing. A request gets ERR_UNAVAILABLE; store updates and timers are
- *   retried after RETRY_MS.
- * - If cluster updates cannot be applied at the start of an iteration, its requests get ERR_UNAVAILABLE, because they
- *   would be evaluated against stale data.
- * - If the vector cannot grow, changes are published and replies are delivered early to free space.
- * - If publishing runs out of memory, replies wait until it succeeds, because a reply guarantees visibility in DNS. */
+ * - While publishing is stalled (PUBLISH_RETIRED_MAX), replies wait, because a reply guarantees visibility in DNS. */
 #include "control/core/core.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/must.h"
+#include "base/xalloc.h"
 #include "model/registry/override/override.h"
 
-#define QUEUE_MIN           64   /* Initial and minimum capacity of the effects queue. */
 #define QUEUE_IDLE_MAX      4096 /* An empty queue shrinks to this capacity after a burst. */
 #define UPDATE_BATCH        256  /* Updates fetched per poll of the store. */
 #define WRITES_PER_TICK     256  /* A write takes about 10 µs from commit to reply, or 20 while a table grows. */
 #define UPDATES_PER_TICK    512  /* Higher than the write limit, so that the backlog of a slow store drains. */
 #define PROBE_BATCH         32
 #define HOSTS_PER_TICK      512 /* Host address changes per iteration. Each updates an instance's DNS names. */
-#define RETRY_MS            20  /* Delay after an allocation failure. */
+#define RETRY_MS            20  /* Delay until stalled publishing is tried again. */
 #define SUSPICION_PROBE_BIT (UINT64_C(1) << 62) /* Set in the ID of a probe of core.suspicions. */
 
 struct core {
@@ -49,30 +44,20 @@ struct core {
     size_t n_writes;      /* Store operations and changes in the current iteration. */
     struct store_update updates[UPDATE_BATCH];
     size_t updates_at, updates_n; /* Range of `updates` that has not been processed yet. */
-    uint64_t retry_ms;            /* Lease clock time to retry after an allocation failure, or 0. */
+    uint64_t retry_ms;            /* Lease clock time to try stalled publishing again, or 0. */
     bool has_changes;             /* The changelog has changed since the watchers were last woken. */
-    bool must_resync;             /* The probe scheduler or host resolver missed a change for lack of memory. */
     bool has_work;                /* core_tick has new events or unfinished work to process. */
-    bool is_replica_stale;        /* Cluster updates failed for lack of memory, so requests must be rejected. */
 };
 
-int core_new(const struct core_deps *deps, const struct core_callbacks *callbacks, struct core **out)
+struct core *core_new(const struct core_deps *deps, const struct core_callbacks *callbacks)
 {
-    struct core *c = calloc(1, sizeof(*c));
-    if (c == NULL)
-        return ERR_NOMEM;
+    struct core *c = xcalloc(1, sizeof(*c));
     effects_init(&c->queue);
-    c->queue.items = malloc(QUEUE_MIN * sizeof(*c->queue.items));
-    if (c->queue.items == NULL || suspicions_new(deps->seed, deps->store_vtable->is_shared, &c->suspicions) != 0) {
-        core_free(c);
-        return ERR_NOMEM;
-    }
-    c->queue.cap = QUEUE_MIN;
+    c->suspicions = suspicions_new(deps->seed, deps->store_vtable->is_shared);
     c->deps = *deps;
     c->callbacks = *callbacks;
     registry_set_names(deps->registry, publish_has_chosen, deps->publisher);
-    *out = c;
-    return 0;
+    return c;
 }
 
 void core_free(struct core *c)
@@ -125,12 +110,6 @@ void core_set_store(struct core *c, const struct store_vtable *vtable, struct st
     c->deps.store = store;
 }
 
-/* Makes the next tick due in RETRY_MS, after an allocation failure. */
-static void schedule_retry(struct core *c, const struct loop_time *t)
-{
-    c->retry_ms = t->now_ms + RETRY_MS;
-}
-
 /* Copies a reply to its slot in the queue, which may be the same one. Takes a reference to its instance spec, which the
  * next registry step could otherwise free. */
 static void queue_reply(struct effect *to, const struct effect *from)
@@ -141,19 +120,13 @@ static void queue_reply(struct effect *to, const struct effect *from)
         spec_ref(to->u.reply.spec);
 }
 
-/* Passes a change to the probe scheduler and to host name resolution. If either runs out of memory, schedules a full
- * resync of both. */
+/* Passes a change to the probe scheduler and to host name resolution. */
 static void update_monitoring(struct core *c, const struct effect *x, const struct loop_time *t)
 {
-    int hosts_rc = 0;
     if (c->deps.host_instances != NULL)
-        hosts_rc = host_instances_change(c->deps.host_instances, &x->u.change);
+        host_instances_change(c->deps.host_instances, &x->u.change);
     suspicions_change(c->suspicions, &x->u.change);
-    int health_rc = health_effect(c->deps.health, x, t->now_ms);
-    if (hosts_rc != 0 || health_rc != 0) {
-        c->must_resync = true;
-        schedule_retry(c, t);
-    }
+    health_effect(c->deps.health, x, t->now_ms);
 }
 
 /* Saves the health state of a static instance, so that it survives a restart. The result of the write is ignored. */
@@ -281,18 +254,12 @@ static void mark_outcome_unknown(struct effect *reply)
     reply->u.reply.text = "this node stalled; the request may or may not have been applied; try again";
 }
 
-/* Passes an event to the registry and executes its effects. On failure nothing changes, and a retry is scheduled. */
-static int step_registry(struct core *c, const struct event *ev, const struct loop_time *t)
+/* Passes an event to the registry and executes its effects. */
+static void step_registry(struct core *c, const struct event *ev, const struct loop_time *t)
 {
     size_t from = c->queue.n;
-    int rc = registry_step(c->deps.registry, ev, t->now_ms, &c->queue);
-    if (rc == 0) {
-        c->n_rejected += execute_effects(c, &c->queue, from, t);
-    } else {
-        must(c->queue.n == from);
-        schedule_retry(c, t);
-    }
-    return rc;
+    registry_step(c->deps.registry, ev, t->now_ms, &c->queue);
+    c->n_rejected += execute_effects(c, &c->queue, from, t);
 }
 
 static bool has_outdated_hosts(const struct core *c)
@@ -301,45 +268,38 @@ static bool has_outdated_hosts(const struct core *c)
 }
 
 /* Resolves a batch of host names against what has just been published, and passes a batch of new addresses to the
- * registry. Returns 0 or ERR_NOMEM. */
-static int update_hosts(struct core *c, const struct loop_time *t)
+ * registry. */
+static void update_hosts(struct core *c, const struct loop_time *t)
 {
     struct event ev;
-    int rc = host_instances_resolve(c->deps.host_instances, t->mono_ms);
-    for (int n = 0; rc == 0 && n < HOSTS_PER_TICK; n++) {
-        if (!host_instances_peek(c->deps.host_instances, &ev))
-            break;
-        rc = step_registry(c, &ev, t);
-        if (rc == 0)
-            host_instances_pop(c->deps.host_instances);
+    host_instances_resolve(c->deps.host_instances, t->mono_ms);
+    for (int n = 0; n < HOSTS_PER_TICK && host_instances_peek(c->deps.host_instances, &ev); n++) {
+        step_registry(c, &ev, t);
+        host_instances_pop(c->deps.host_instances);
     }
-    return rc;
 }
 
-/* Publishes the changes to DNS, and then those that follow from them for aliases. Returns 0 or an error. */
+/* Publishes the changes to DNS, and then those that follow from them for aliases. Returns the result of
+ * publish_flush. */
 static int publish_changes(struct core *c, const struct loop_time *t)
 {
     int rc = publish_flush(c->deps.publisher, t->now_ms, t->mono_ms);
     if (rc != 0 || !has_outdated_hosts(c))
         return rc;
-    rc = update_hosts(c, t);
-    if (rc != 0)
-        return rc;
+    update_hosts(c, t);
     return publish_flush(c->deps.publisher, t->now_ms, t->mono_ms);
 }
 
 /* Applies pending overrides and publishes the changes to DNS, then delivers the queued replies. If the node has
- * stalled, successes become errors. Replies to events that a handler submits wait for the next call. If memory ran out,
- * schedules a retry and returns false without delivering any reply. */
+ * stalled, successes become errors. Replies to events that a handler submits wait for the next call. If publishing is
+ * stalled, schedules a retry and returns false without delivering any reply. */
 static bool deliver_replies(struct core *c, const struct loop_time *t)
 {
     size_t from = c->queue.n;
-    int rc = overrides_apply(c->deps.registry, NULL, &c->queue);
+    overrides_apply(c->deps.registry, NULL, &c->queue);
     execute_effects(c, &c->queue, from, t);
-    if (rc == 0)
-        rc = publish_changes(c, t);
-    if (rc != 0) {
-        schedule_retry(c, t);
+    if (publish_changes(c, t) != 0) {
+        c->retry_ms = t->now_ms + RETRY_MS;
         return false;
     }
     size_t n = c->queue.n;
@@ -359,51 +319,16 @@ static bool deliver_replies(struct core *c, const struct loop_time *t)
         spec_unref(x.u.reply.spec);
     }
     effect_texts_free(texts);
-    /* Close the gap before the effects that the handlers have added. */
-    memmove(&c->queue.items[n_kept], &c->queue.items[n], (c->queue.n - n) * sizeof(c->queue.items[0]));
+    if (n_kept < n) /* Close the gap before the effects that the handlers have added. */
+        memmove(&c->queue.items[n_kept], &c->queue.items[n], (c->queue.n - n) * sizeof(c->queue.items[0]));
     c->queue.n -= n - n_kept;
     return true;
-}
-
-/* Ensures space for one more queued effect. If the queue cannot grow, delivers the pending replies early.
- * Returns false if there is still no space. */
-static bool reserve_slot(struct core *c, const struct loop_time *t)
-{
-    if (c->queue.n < c->queue.cap)
-        return true;
-    struct effect *items = realloc(c->queue.items, 2 * c->queue.cap * sizeof(*items));
-    if (items != NULL) {
-        c->queue.items = items;
-        c->queue.cap *= 2;
-        return true;
-    }
-    schedule_retry(c, t);
-    if (!deliver_replies(c, t))
-        return false;
-    return c->queue.n < c->queue.cap;
 }
 
 void core_event(struct core *c, const struct event *ev, const struct loop_time *t)
 {
     c->has_work = true;
-    bool has_room = reserve_slot(c, t);
-    bool must_reject = c->is_replica_stale && ev->request != 0;
-    if (!must_reject) {
-        int rc = step_registry(c, ev, t);
-        if (rc == 0)
-            return;
-    }
-    /* Memory ran out, in this step or for the updates of the replica. */
-    if (ev->request != 0) {
-        struct effect reply = {
-            .type = EFFECT_REPLY,
-            .u.reply = {.request = ev->request, .code = ERR_UNAVAILABLE, .text = "out of memory"},
-        };
-        if (has_room)
-            c->queue.items[c->queue.n++] = reply;
-        else
-            deliver_reply(c, &reply);
-    }
+    step_registry(c, ev, t);
 }
 
 void core_renewals(struct core *c, struct event *renewals, size_t n, const struct loop_time *t)
@@ -411,14 +336,6 @@ void core_renewals(struct core *c, struct event *renewals, size_t n, const struc
     registry_prefetch(c->deps.registry, renewals, n);
     for (size_t i = 0; i < n; i++)
         core_event(c, &renewals[i], t);
-}
-
-/* Tells the registry that the store operation `ticket` has failed. Returns 0, or the error of the registry step. */
-static int report_rejected(struct core *c, uint64_t ticket, const struct loop_time *t)
-{
-    const struct store_update update = {.kind = UPDATE_FAILED, .ticket = ticket};
-    const struct event ev = {.type = EVENT_STORE, .u.update = &update};
-    return step_registry(c, &ev, t);
 }
 
 int core_restore(struct core *c, const struct store_record *rec, const struct loop_time *t)
@@ -441,12 +358,8 @@ void core_effects(struct core *c, struct effects *x, const struct loop_time *t)
     execute_effects(c, x, 0, t);
     for (size_t i = 0; i < x->n; i++) {
         must(x->items[i].type == EFFECT_PERSIST); /* Without a client request, there are no replies. */
-        if (reserve_slot(c, t)) {
-            c->queue.items[c->queue.n++] = x->items[i];
-            c->n_rejected++;
-        } else if (report_rejected(c, x->items[i].u.persist.ticket, t) != 0) {
-            schedule_retry(c, t); /* The change is dropped. */
-        }
+        *effects_add(&c->queue, EFFECT_PERSIST) = x->items[i];
+        c->n_rejected++;
     }
     x->n = 0;
 }
@@ -479,7 +392,7 @@ static void submit_result(struct core *c, uint64_t probe, const struct probe_res
         if (is_withheld)
             return;
     }
-    core_event(c, &ev, t); /* If memory runs out, this result is lost until the next probe. */
+    core_event(c, &ev, t);
 }
 
 void core_probe_done(struct core *c, uint64_t probe, const struct probe_result *result, const struct loop_time *t)
@@ -496,20 +409,19 @@ void core_probe_done(struct core *c, uint64_t probe, const struct probe_result *
 /* ── end of an iteration ── */
 
 /* Reports the operations that the store rejected to the registry as failed. If the registry retries one and it is
- * rejected again, it waits for the next iteration. Returns false if memory ran out. */
-static bool report_all_rejected(struct core *c, const struct loop_time *t)
+ * rejected again, it waits for the next iteration. */
+static void report_all_rejected(struct core *c, const struct loop_time *t)
 {
     size_t i = 0; /* Entries before this one are replies. */
     for (size_t remaining = c->n_rejected; remaining > 0 && i < c->queue.n; remaining--) {
         while (c->queue.items[i].type != EFFECT_PERSIST)
             i++;
-        if (report_rejected(c, c->queue.items[i].u.persist.ticket, t) != 0)
-            return false;
+        const struct store_update update = {.kind = UPDATE_FAILED, .ticket = c->queue.items[i].u.persist.ticket};
+        step_registry(c, &(struct event){.type = EVENT_STORE, .u.update = &update}, t);
         c->n_rejected--;
         memmove(&c->queue.items[i], &c->queue.items[i + 1], (c->queue.n - i - 1) * sizeof(c->queue.items[0]));
         c->queue.n--;
     }
-    return true;
 }
 
 /* Returns whether this is the result of an operation without a ticket, which the registry does not track. */
@@ -520,7 +432,7 @@ static bool is_untracked(const struct store_update *update)
 }
 
 /* Polls the store, and passes at most `max` of its updates to the registry. Returns true if none remain, or false if
- * the limit was reached or memory ran out. The next call continues where this one stopped. */
+ * the limit was reached. The next call continues where this one stopped. */
 static bool process_updates(struct core *c, size_t max, const struct loop_time *t)
 {
     for (size_t n = 0; n < max; n++) {
@@ -531,33 +443,16 @@ static bool process_updates(struct core *c, size_t max, const struct loop_time *
                 return true;
         }
         const struct event ev = {.type = EVENT_STORE, .u.update = &c->updates[c->updates_at]};
-        if (!is_untracked(ev.u.update)) {
-            if (step_registry(c, &ev, t) != 0)
-                return false;
-        }
+        if (!is_untracked(ev.u.update))
+            step_registry(c, &ev, t);
         c->updates_at++;
     }
     return false;
 }
 
-/* Brings the probe scheduler and host name resolution up to date with the registry. Returns 0 or ERR_NOMEM. */
-static int resync_monitoring(struct core *c)
-{
-    int rc = health_resync(c->deps.health, c->deps.registry);
-    if (rc != 0 || c->deps.host_instances == NULL)
-        return rc;
-    return host_instances_resync(c->deps.host_instances, c->deps.registry);
-}
-
-/* Starts a batch of the probes that are due. First resyncs the monitoring if it has missed a change for lack of
- * memory. */
+/* Starts a batch of the probes that are due. */
 static void start_probes(struct core *c, const struct loop_time *t)
 {
-    if (c->must_resync && c->retry_ms == 0) {
-        c->must_resync = resync_monitoring(c) != 0;
-        if (c->must_resync)
-            schedule_retry(c, t);
-    }
     /* Start one batch per iteration, because a probe may fork. core_next_ms reports whether more are due. */
     struct probe_job jobs[PROBE_BATCH];
     size_t n = health_due(c->deps.health, t->now_ms, jobs, PROBE_BATCH);
@@ -594,11 +489,8 @@ static void run_suspicion_tasks(struct core *c, const struct loop_time *t)
 static void shrink_queue(struct core *c)
 {
     if (c->queue.n == 0 && c->queue.cap > QUEUE_IDLE_MAX) {
-        struct effect *items = realloc(c->queue.items, QUEUE_IDLE_MAX * sizeof(*items));
-        if (items != NULL) {
-            c->queue.items = items;
-            c->queue.cap = QUEUE_IDLE_MAX;
-        }
+        c->queue.items = xreallocarray(c->queue.items, QUEUE_IDLE_MAX, sizeof(*c->queue.items));
+        c->queue.cap = QUEUE_IDLE_MAX;
     }
 }
 
@@ -606,29 +498,20 @@ void core_begin(struct core *c, const struct loop_time *t)
 {
     if (!c->deps.store_vtable->is_shared)
         return; /* Updates from a standalone store can wait until the end of the iteration. */
-    c->is_replica_stale = !process_updates(c, SIZE_MAX, t);
+    process_updates(c, SIZE_MAX, t);
     c->n_writes = 0; /* Replicated writes do not count towards this iteration's limit. */
-}
-
-/* Passes the accumulated inputs to the registry: rejected store operations and store updates.
- * Returns true if none remain, and false as soon as a batch limit is reached or memory runs out. */
-static bool process_inputs(struct core *c, const struct loop_time *t)
-{
-    if (!report_all_rejected(c, t))
-        return false;
-    return process_updates(c, UPDATES_PER_TICK, t);
 }
 
 void core_tick(struct core *c, const struct loop_time *t)
 {
     c->has_work = false;
     c->retry_ms = 0;
-    bool is_done = process_inputs(c, t);
-    if (c->retry_ms == 0 && registry_next_ms(c->deps.registry) <= t->now_ms) {
+    report_all_rejected(c, t);
+    bool is_done = process_updates(c, UPDATES_PER_TICK, t);
+    if (registry_next_ms(c->deps.registry) <= t->now_ms) {
         /* Run one batch of timers even if store updates remain, so that leases expire on time; core_next_ms reports
          * whether more are due. Polling again lets the memory store commit these writes in the same iteration. */
-        if (step_registry(c, &(struct event){.type = EVENT_TIME}, t) != 0)
-            is_done = false;
+        step_registry(c, &(struct event){.type = EVENT_TIME}, t);
         if (is_done)
             is_done = process_updates(c, UPDATES_PER_TICK, t);
     }
@@ -649,7 +532,7 @@ void core_tick(struct core *c, const struct loop_time *t)
 uint64_t core_next_ms(const struct core *c)
 {
     if (c->retry_ms != 0)
-        return c->retry_ms; /* Memory is short, so any earlier attempt would fail again. */
+        return c->retry_ms; /* The waiting replies count as work, but the loop must not spin. */
     if (c->has_work || has_outdated_hosts(c))
         return 0;
     uint64_t next = clock_earlier(registry_next_ms(c->deps.registry), publish_next_ms(c->deps.publisher));

@@ -22,8 +22,8 @@ struct core;
 #define CORE_REQUEST_BITS 62
 #define CORE_HANDLERS_MAX (1 << (64 - CORE_REQUEST_BITS))
 
-/* Receives each EFFECT_REPLY, in order, from core_tick. If the core has no memory to queue replies, it calls the
- * handler from core_event instead. The handler may submit events; their replies follow in a later iteration. */
+/* Receives each EFFECT_REPLY, in order, from core_tick. The handler may submit events; their replies follow in a later
+ * iteration. */
 typedef void core_reply_fn(void *arg, const struct effect *reply);
 
 struct core_callbacks {
@@ -55,8 +55,7 @@ struct core_deps { /* All members are borrowed and must outlive the core. */
     uint64_t seed;           /* For hashes of what clients choose. */
 };
 
-/* Creates a core. Returns 0 or ERR_NOMEM. */
-int core_new(const struct core_deps *deps, const struct core_callbacks *callbacks, struct core **out) MUST_CHECK;
+struct core *core_new(const struct core_deps *deps, const struct core_callbacks *callbacks);
 /* Frees the core and drops undelivered replies. Does not free the dependencies. Accepts NULL. */
 void core_free(struct core *c);
 /* Registers one of at most CORE_HANDLERS_MAX reply handlers. Returns the tag that the caller must OR into
@@ -65,8 +64,7 @@ uint64_t core_add_reply_handler(struct core *c, core_reply_fn *fn, void *arg);
 /* Starts an event loop iteration; call it before submitting requests. Applies all updates from a cluster store, because
  * one of them may pause the registry. The store limits their number. Does nothing in standalone mode. */
 void core_begin(struct core *c, const struct loop_time *t);
-/* Submits an event. core_tick delivers the reply, which is ERR_UNAVAILABLE if memory ran out. An event without a
- * request has no reply and is then lost. */
+/* Submits an event. core_tick delivers the reply, unless the event has no request ID. */
 void core_event(struct core *c, const struct event *ev, const struct loop_time *t);
 /* Submits a batch of renewals. This is faster than calling core_event for each. */
 void core_renewals(struct core *c, struct event *renewals, size_t n, const struct loop_time *t);

@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 
 #define MS_PER_HOUR     3600000
 #define BUDGET_PER_HOUR ((uint64_t)BUDGET_COST_PER_S * 3600)
@@ -34,9 +35,7 @@ struct budget_account *budget_get(struct probe_budget *b, const char *token)
             return a;
         }
     }
-    struct budget_account *a = malloc(sizeof(*a));
-    if (a == NULL)
-        return NULL;
+    struct budget_account *a = xmalloc(sizeof(*a));
     *a = (struct budget_account){.budget = b, .refs = 1};
     CSTR_COPY(a->token, token);
     list_push(&b->accounts, &a->demand.link);
@@ -46,8 +45,6 @@ struct budget_account *budget_get(struct probe_budget *b, const char *token)
 
 void budget_put(struct budget_account *a)
 {
-    if (a == NULL)
-        return;
     a->refs--;
     if (a->refs > 0)
         return;

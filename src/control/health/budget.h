@@ -47,9 +47,9 @@ struct budget_account {
 
 void budget_init(struct probe_budget *b);
 void budget_fini(struct probe_budget *b); /* Frees all accounts. */
-/* Returns a reference to a token's account, or NULL if out of memory. `token` is NULL for administrators. */
+/* Returns a reference to a token's account. `token` is NULL for administrators. */
 struct budget_account *budget_get(struct probe_budget *b, const char *token);
-void budget_put(struct budget_account *a); /* Releases a reference. Accepts NULL. */
+void budget_put(struct budget_account *a); /* Releases a reference. */
 
 /* Returns the class of the probe budget that a check counts towards. */
 enum budget_class budget_class_of(const struct check_spec *spec);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/xalloc.h"
 #include "model/spec/spec.h"
 
 uint64_t group_tag_hash(const char *folded_service, const char *tag, uint64_t seed)
@@ -19,19 +20,16 @@ struct slot_group *group_find(const struct map *groups, uint64_t hash)
     return map_entry(map_first(groups, hash), offsetof(struct slot_group, node));
 }
 
-int group_join(struct map *groups, struct group_member *member, uint64_t hash)
+void group_join(struct map *groups, struct group_member *member, uint64_t hash)
 {
     struct slot_group *group = group_find(groups, hash);
     if (group == NULL) {
-        group = calloc(1, sizeof(*group));
-        if (group == NULL)
-            return ERR_NOMEM;
+        group = xcalloc(1, sizeof(*group));
         list_init(&group->members);
         map_insert(groups, &group->node, hash);
     }
     member->group = group;
     list_push(&group->members, &member->link);
-    return 0;
 }
 
 void group_leave(struct map *groups, struct group_member *member)

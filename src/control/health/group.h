@@ -6,7 +6,6 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/err.h"
 #include "base/list.h"
 #include "base/map.h"
 
@@ -25,8 +24,8 @@ struct group_member {
 uint64_t group_tag_hash(const char *folded_service, const char *tag, uint64_t seed);
 /* Returns NULL if the group has no members. */
 struct slot_group *group_find(const struct map *groups, uint64_t hash);
-/* Adds `member` to the group with this hash, which is created if necessary. Returns 0 or ERR_NOMEM. */
-int group_join(struct map *groups, struct group_member *member, uint64_t hash) MUST_CHECK;
+/* Adds `member` to the group with this hash, which is created if necessary. */
+void group_join(struct map *groups, struct group_member *member, uint64_t hash);
 /* Removes `member` from its group, if it is in one, and frees a group that becomes empty. */
 void group_leave(struct map *groups, struct group_member *member);
 /* Applies the rate limit of a group or of one member, which allows `burst` events in a row and then one per `gap_ms`.

@@ -56,18 +56,16 @@ struct probe_job {
     const struct program *program; /* Runs instead of a [script NAME] section; used only during prober_start. */
 };
 
-/* Creates a scheduler. `max_probes` must be at least 1; `seed` seeds the jitter. Returns 0 or ERR_NOMEM. */
-int health_new(uint32_t max_probes, uint64_t seed, uint64_t now_ms, struct health **out) MUST_CHECK;
+/* Creates a scheduler. `max_probes` must be at least 1; `seed` seeds the jitter. */
+struct health *health_new(uint32_t max_probes, uint64_t seed, uint64_t now_ms);
 /* Discards running probes. Does not access instances, so the registry may be freed first. */
 void health_free(struct health *h);
 /* Sets the concurrency limit for later health_due calls. Lowering it does not cancel running probes. */
 void health_set_max_probes(struct health *h, uint32_t max_probes);
 /* Updates the schedule for an EFFECT_CHANGE and ignores other effects. If the instance's checks or address changed, its
  * schedule restarts and the results of running probes are discarded. If it has gained a check tag, the other holders
- * are probed early. After ERR_NOMEM, the instance is not probed until health_resync succeeds. */
-int health_effect(struct health *h, const struct effect *x, uint64_t now_ms) MUST_CHECK;
-/* Recovers from a failed health_effect by scanning all instances, which is expensive. Retry later on ERR_NOMEM. */
-int health_resync(struct health *h, const struct registry *r) MUST_CHECK;
+ * are probed early. */
+void health_effect(struct health *h, const struct effect *x, uint64_t now_ms);
 /* Returns up to `cap` probes to start now; each counts as running until health_done. A call handles at most
  * HEALTH_BATCH due checks. If more are due, health_next_ms requests another call immediately. */
 size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size_t cap);

@@ -14,6 +14,7 @@
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/xalloc.h"
 #include "control/health/group.h"
 
 #define HEARTBEAT_MS        500
@@ -104,11 +105,9 @@ struct suspicions {
     uint64_t resume_ms;       /* When that limit allows the next SYN. */
 };
 
-int suspicions_new(uint64_t seed, bool is_clustered, struct suspicions **out)
+struct suspicions *suspicions_new(uint64_t seed, bool is_clustered)
 {
-    struct suspicions *s = calloc(1, sizeof(*s));
-    if (s == NULL)
-        return ERR_NOMEM;
+    struct suspicions *s = xcalloc(1, sizeof(*s));
     s->seed = seed;
     wheel_init(&s->heartbeats, 0);
     wheel_init(&s->pauses, 0);
@@ -117,13 +116,9 @@ int suspicions_new(uint64_t seed, bool is_clustered, struct suspicions **out)
     list_init(&s->clients);
     list_init(&s->notices);
     budget_init(&s->budget);
-    if (check_spec_new(PORT_PROBE, &s->port_probe, NULL) != 0) {
-        suspicions_free(s);
-        return ERR_NOMEM;
-    }
+    must(check_spec_new(PORT_PROBE, &s->port_probe, NULL) == 0);
     s->port_probe->timeout_ms = SUSPICION_SYN_MS;
-    *out = s;
-    return 0;
+    return s;
 }
 
 static void syn_free(struct syn *syn)
@@ -286,15 +281,13 @@ static void client_free(struct suspicions *s, struct client_watch *client)
     free(client);
 }
 
-/* Returns the watch of the instance's client, which is created if necessary, or NULL if out of memory. */
+/* Returns the watch of the instance's client, which is created if necessary. */
 static struct client_watch *client_get(struct suspicions *s, const struct instance *i)
 {
     struct host_client *record = instance_client(i);
     if (record->watch != NULL)
         return record->watch;
-    struct client_watch *client = malloc(sizeof(*client));
-    if (client == NULL)
-        return NULL;
+    struct client_watch *client = xmalloc(sizeof(*client));
     *client = (struct client_watch){.record = record,
                                     .account = budget_get(&s->budget, spec_token(i->spec)),
                                     .share = fair_get(&s->waiting, spec_token(i->spec), record->host->address)};
@@ -302,9 +295,7 @@ static struct client_watch *client_get(struct suspicions *s, const struct instan
     wheel_entry_init(&client->late);
     list_push(&s->clients, &client->link);
     record->watch = client;
-    if (client->account == NULL || client->share == NULL)
-        client_free(s, client);
-    return record->watch;
+    return client;
 }
 
 static uint64_t watch_key(const struct instance *i)
@@ -320,14 +311,8 @@ static struct address_watch *watch_get(struct suspicions *s, const struct instan
     struct address_watch *w = watch_find(s, key);
     if (w != NULL)
         return w;
-    w = malloc(sizeof(*w));
-    if (w == NULL)
-        return NULL;
+    w = xmalloc(sizeof(*w));
     *w = (struct address_watch){.client = client_get(s, i)};
-    if (w->client == NULL) {
-        free(w);
-        return NULL;
-    }
     list_init(&w->waiting);
     list_init(&w->untried);
     list_init(&w->proven);
@@ -348,17 +333,10 @@ static void watch_free(struct suspicions *s, struct address_watch *w)
     free(w);
 }
 
-/* Returns NULL if out of memory. */
 static struct port_watch *port_new(struct suspicions *s, const struct instance *i)
 {
-    struct port_watch *port = malloc(sizeof(*port));
-    if (port == NULL)
-        return NULL;
+    struct port_watch *port = xmalloc(sizeof(*port));
     *port = (struct port_watch){.address = watch_get(s, i), .instance = i, .number = i->spec->port};
-    if (port->address == NULL) {
-        free(port);
-        return NULL;
-    }
     list_init(&port->notice);
     list_push(&port->address->others, &port->link);
     return port;
@@ -485,16 +463,12 @@ bool suspicions_include(const struct instance *i)
 
 /* ── probes ── */
 
-/* Counts the watch's next SYN, and fills `job` to send it. Returns false if out of memory, which ends the phase. */
-static bool start_syn(struct suspicions *s, struct address_watch *w, uint64_t now_ms, struct probe_job *job)
+/* Counts the watch's next SYN, and fills `job` to send it. */
+static void start_syn(struct suspicions *s, struct address_watch *w, uint64_t now_ms, struct probe_job *job)
 {
     struct port_watch *port = next_port(w);
     const struct instance *i = port->instance;
-    struct syn *syn = malloc(sizeof(*syn));
-    if (syn == NULL) {
-        enter(s, w, PHASE_IDLE);
-        return false;
-    }
+    struct syn *syn = xmalloc(sizeof(*syn));
     *syn = (struct syn){.probe = ++s->last_probe, .key = w->node.hash, .spec = spec_ref(i->spec)};
     strcpy(syn->service, i->service->name);
     map_insert(&s->syns, &syn->node, number_hash(s, syn->probe));
@@ -509,7 +483,6 @@ static bool start_syn(struct suspicions *s, struct address_watch *w, uint64_t no
                               .service = syn->service,
                               .id = syn->spec->id,
                               .instance = i};
-    return true;
 }
 
 bool suspicions_next_task(struct suspicions *s, uint64_t now_ms, struct suspicion_task *out)
@@ -537,7 +510,8 @@ bool suspicions_next_task(struct suspicions *s, uint64_t now_ms, struct suspicio
         return false;
     }
     out->action = SUSPICION_PROBE;
-    return start_syn(s, CONTAINER_OF(fair_pop(&s->waiting), struct address_watch, waiting), now_ms, &out->job);
+    start_syn(s, CONTAINER_OF(fair_pop(&s->waiting), struct address_watch, waiting), now_ms, &out->job);
+    return true;
 }
 
 uint64_t suspicions_next_ms(const struct suspicions *s)

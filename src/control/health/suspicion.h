@@ -31,10 +31,10 @@ struct suspicion_task {
     uint64_t key;         /* For suspicions_confirm. */
 };
 
-/* `seed` seeds the hashes. `is_clustered` prepares for suspicions_node_failed. Returns 0 or ERR_NOMEM. */
-int suspicions_new(uint64_t seed, bool is_clustered, struct suspicions **out) MUST_CHECK;
+/* `seed` seeds the hashes. `is_clustered` prepares for suspicions_node_failed. */
+struct suspicions *suspicions_new(uint64_t seed, bool is_clustered);
 void suspicions_free(struct suspicions *s); /* Does not access instances. Accepts NULL. */
-/* Follows an EFFECT_CHANGE. If memory runs out, the instance cannot be suspected until its next change. */
+/* Follows an EFFECT_CHANGE. */
 void suspicions_change(struct suspicions *s, const struct registry_change *change);
 
 /* Notes a heartbeat. Returns the milliseconds until the next one is due, which grow if this node has many clients.

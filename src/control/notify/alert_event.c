@@ -1,8 +1,4 @@
-/* Records alert events in the table and the history, and restores and verifies saved alerts. judge.c decides them.
- *
- * If a new alert cannot be stored for lack of memory, it appears in notifications only as a count. If a
- * recovery cannot be stored, the alert is marked unverified until alert_tracker_verify compares it with the
- * registry. */
+/* Records alert events in the table and the history, and restores and verifies saved alerts. judge.c decides them. */
 #include "control/notify/alert_event.h"
 
 #include <stdlib.h>
@@ -10,6 +6,7 @@
 
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "control/notify/options.h"
 #include "control/notify/tracker.h"
 
@@ -39,20 +36,14 @@ bool alert_kind_is_failure(enum alert_kind k)
     }
 }
 
-int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct alert_tracker **out)
+struct alert_tracker *alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r)
 {
-    struct alert_tracker *tracker = calloc(1, sizeof(*tracker));
-    if (tracker == NULL)
-        return ERR_NOMEM;
+    struct alert_tracker *tracker = xcalloc(1, sizeof(*tracker));
     tracker->registry = r;
     alerts_init(&tracker->alerts, hash_key);
     allowances_init(&tracker->allowances, hash_key);
-    if (recent_events_init(&tracker->history, cap, hash_key) != 0) {
-        alert_tracker_free(tracker);
-        return ERR_NOMEM;
-    }
-    *out = tracker;
-    return 0;
+    recent_events_init(&tracker->history, cap, hash_key);
+    return tracker;
 }
 
 void alert_tracker_free(struct alert_tracker *tracker)
@@ -104,9 +95,7 @@ void alert_history_restore(struct alert_tracker *tracker, const struct alert_eve
 {
     if (tracker->has_new_events || saved->number <= tracker->history.last)
         return;
-    struct alert_record *r;
-    if (alert_record_new(saved, saved->spec, &r) != 0)
-        return;
+    struct alert_record *r = alert_record_new(saved, saved->spec);
     recent_events_append(&tracker->history, r);
     alert_record_unref(r);
 }
@@ -135,11 +124,10 @@ static void note_crash(struct alert_table *table, struct alert *alert, uint32_t 
 
 /* ── raising and resolving alerts ── */
 
-/* Makes the update's event the latest one of its alert, which is created if *in_out is NULL. Unless skips_history is
- * set, also appends the event to the history, with a higher number if necessary. Returns 0 or ERR_NOMEM. */
-static int record_event(struct alert_tracker *tracker, struct alert_update *update, struct alert **in_out)
+/* Makes the update's event the latest one of `alert`, which is created if it is NULL. Unless skips_history is set, also
+ * appends the event to the history, with a higher number if necessary. Returns the alert. */
+static struct alert *record_event(struct alert_tracker *tracker, struct alert *alert, struct alert_update *update)
 {
-    struct alert *alert = *in_out;
     struct alert_event *event = &update->event;
     bool is_failure = alert_kind_is_failure(event->kind);
     if (!update->skips_history) { /* Numbers must increase, also between changes of the registry. */
@@ -149,26 +137,19 @@ static int record_event(struct alert_tracker *tracker, struct alert_update *upda
     }
     if (!is_failure && alert != NULL)
         event->since_us = alert->began_us;
-    struct alert_record *r;
-    int rc = alert_record_new(event, update->spec, &r);
-    if (rc != 0)
-        return rc;
+    struct alert_record *r = alert_record_new(event, update->spec);
     if (!update->skips_history) {
         recent_events_append(&tracker->history, r);
         tracker->has_new_events = true;
     }
-    if (alert == NULL) {
-        rc = alerts_add(&tracker->alerts, r, in_out);
-        if (rc != 0)
-            alert_record_unref(r);
-        return rc;
-    }
+    if (alert == NULL)
+        return alerts_add(&tracker->alerts, r);
     if (is_failure && !alert_is_active(alert)) { /* A resolved alert is raised again. */
         alert->began_us = event->wall_us;
         alert->severity = event->severity;
     }
     alerts_update(&tracker->alerts, alert, r);
-    return 0;
+    return alert;
 }
 
 /* Attaches the instance spec to an alert that was restored before its instance was registered again. The alert is then
@@ -230,13 +211,8 @@ struct alert *update_alert(struct alert_tracker *tracker, struct alert *alert, s
         update->skips_history = true;
 
     if (needs_record(alert, update)) {
-        int rc = record_event(tracker, update, &alert);
-        if (rc != 0 && !was_active) {
-            if (is_failure)
-                table->dropped[update->event.kind]++;
-            return alert;
-        }
-        alerts_set_unverified(table, alert, rc != 0);
+        alert = record_event(tracker, alert, update);
+        alerts_set_unverified(table, alert, false);
     } else if (alert == NULL) {
         return NULL;
     } else if (!list_is_empty(&alert->unverified)) {
@@ -291,19 +267,13 @@ static const struct instance *instance_of(const struct alert_tracker *tracker, c
     return registry_find(tracker->registry, event->service, event->subject);
 }
 
-/* Adds the alert for a saved event, and marks it unverified if it is active. Returns NULL if memory runs out. */
+/* Adds the alert for a saved event, and marks it unverified if it is active. */
 static struct alert *add_saved_alert(struct alert_tracker *tracker, const struct alert_event *saved,
                                      enum alert_severity severity)
 {
     const struct instance *i = instance_of(tracker, saved);
-    struct alert_record *r;
-    if (alert_record_new(saved, i != NULL ? i->spec : NULL, &r) != 0)
-        return NULL;
-    struct alert *alert;
-    if (alerts_add(&tracker->alerts, r, &alert) != 0) {
-        alert_record_unref(r);
-        return NULL;
-    }
+    struct alert_record *r = alert_record_new(saved, i != NULL ? i->spec : NULL);
+    struct alert *alert = alerts_add(&tracker->alerts, r);
     alert->severity = severity;
     alert->is_cluster_wide = saved->service != NULL;
     alert->has_lost_parts = alert_event_host(saved) != NULL && alert_is_active(alert);
@@ -317,18 +287,13 @@ struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct 
     struct alert *alert = alerts_find(&tracker->alerts, saved->service, saved->subject);
     if (alert == NULL) {
         alert = add_saved_alert(tracker, saved, severity);
-        if (alert == NULL)
-            return NULL;
     } else if (saved->service != NULL && saved->number > alert->newest->event.number) {
         /* Another notifier's saved copy was older, so use the newer event. */
         struct alert_event event = *saved;
-        struct alert_record *r;
         if (event.reason[0] == '\0' && event.kind == alert->newest->event.kind) /* A delivered reason is not saved. */
             event.reason = alert->newest->event.reason;
-        if (alert_record_new(&event, alert->newest->spec, &r) == 0) {
-            alerts_update(&tracker->alerts, alert, r);
-            alerts_set_unverified(&tracker->alerts, alert, alert_is_active(alert));
-        }
+        alerts_update(&tracker->alerts, alert, alert_record_new(&event, alert->newest->spec));
+        alerts_set_unverified(&tracker->alerts, alert, alert_is_active(alert));
     }
     alert->began_us = began_us;
     return alert;
@@ -422,12 +387,11 @@ static void recall_details(struct alert_table *table, struct alert *alert, const
 {
     struct alert_event event = *saved;
     struct instance_spec *spec = alert->newest->spec != NULL ? alert->newest->spec : saved->spec;
-    struct alert_record *r;
     event.number = MAX(event.number, alert->newest->event.number);
-    if (!alert_is_active(alert) || event.kind != alert->newest->event.kind || alert_record_new(&event, spec, &r) != 0)
+    if (!alert_is_active(alert) || event.kind != alert->newest->event.kind)
         return;
     alert->began_us = MIN(alert->began_us, event.wall_us);
-    alerts_update(table, alert, r);
+    alerts_update(table, alert, alert_record_new(&event, spec));
 }
 
 /* Restores a subject's alert from its latest event in the history. Ignores the older ones, which must come later. */
@@ -440,8 +404,6 @@ static void recall_alert(struct alert_tracker *tracker, const struct alert_event
         return;
     if (alert == NULL) {
         alert = add_saved_alert(tracker, event, event->severity);
-        if (alert == NULL)
-            return;
         alerts_set_evictable(&tracker->alerts, alert, is_gone || !alert_is_active(alert));
     }
     recall_details(&tracker->alerts, alert, event);

@@ -79,8 +79,8 @@ static inline bool alert_event_duration(const struct alert_event *event, uint64_
 struct alert_tracker;
 
 /* Creates a tracker with a history of `cap` events (at least one); an event with a large spec counts as several.
- * `hash_key` seeds name hashing. Borrows the registry. Returns 0 or ERR_NOMEM. */
-int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct alert_tracker **out) MUST_CHECK;
+ * `hash_key` seeds name hashing. Borrows the registry. */
+struct alert_tracker *alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r);
 void alert_tracker_free(struct alert_tracker *tracker); /* accepts NULL */
 /* Raises or resolves the alerts of the changed instance and of its service. Call for every EFFECT_CHANGE. Changes
  * that are hidden from watchers (is_quiet) update the alerts but are not added to the history. */
@@ -123,7 +123,7 @@ const struct alert_event *alert_history_next(const struct alert_tracker *tracker
 /* Returns true if the event concerns `service`, a name normalised by label_fold. "" matches all events. */
 bool alert_event_matches(const struct alert_event *event, const char *service);
 /* Appends a saved event to the history; call in ascending order of event number. Does nothing once this process has
- * generated an event, or if memory runs out. */
+ * generated an event. */
 void alert_history_restore(struct alert_tracker *tracker, const struct alert_event *saved);
 /* Returns the `after` argument from which alert_history_next yields only the latest `count` events. */
 uint64_t alert_history_tail(const struct alert_tracker *tracker, uint32_t count);

@@ -14,6 +14,7 @@
 
 #include "base/hash.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 
 #define KEY_MAX (SERVICE_NAME_MAX + 1 + 255 + 1)
 /* Names of shares. No token or service has a space in its name. */
@@ -57,13 +58,11 @@ static size_t spec_text_size(const struct instance_spec *spec)
     return size;
 }
 
-int alert_record_new(const struct alert_event *event, struct instance_spec *spec, struct alert_record **out)
+struct alert_record *alert_record_new(const struct alert_event *event, struct instance_spec *spec)
 {
     const char *reason = cstr_or_empty(event->reason);
     struct alert_record *r =
-        malloc(sizeof(*r) + text_size(event->service) + text_size(event->subject) + text_size(reason));
-    if (r == NULL)
-        return ERR_NOMEM;
+        xmalloc(sizeof(*r) + text_size(event->service) + text_size(event->subject) + text_size(reason));
     *r = (struct alert_record){.refs = 1, .event = *event, .n_slots = 1};
     if (spec != NULL) {
         r->spec = spec_ref(spec);
@@ -74,8 +73,7 @@ int alert_record_new(const struct alert_event *event, struct instance_spec *spec
     r->event.subject = put_text(&at, event->subject);
     r->event.reason = put_text(&at, reason);
     r->event.spec = event->subject != NULL ? r->spec : NULL; /* An event about a whole service shows no spec. */
-    *out = r;
-    return 0;
+    return r;
 }
 
 struct alert_record *alert_record_ref(struct alert_record *r)
@@ -163,14 +161,12 @@ struct alert_group *alerts_find_group(const struct alert_table *table, const cha
     return map_entry(map_first(&table->groups, service_hash(table, service)), offsetof(struct alert_group, node));
 }
 
-/* Makes a new alert a member of its service's group. Returns 0 or ERR_NOMEM. */
-static int join_group(struct alert_table *table, struct alert *alert, const char *service)
+/* Makes a new alert a member of its service's group. */
+static void join_group(struct alert_table *table, struct alert *alert, const char *service)
 {
     struct alert_group *group = alerts_find_group(table, service);
     if (group == NULL) {
-        group = calloc(1, sizeof(*group));
-        if (group == NULL)
-            return ERR_NOMEM;
+        group = xcalloc(1, sizeof(*group));
         list_init(&group->failures);
         list_init(&group->losses);
         list_init(&group->shortages);
@@ -178,7 +174,6 @@ static int join_group(struct alert_table *table, struct alert *alert, const char
     }
     group->refs++;
     alert->group = group;
-    return 0;
 }
 
 static void leave_group(struct alert_table *table, struct alert *alert)
@@ -237,7 +232,7 @@ static bool has_pending_notification(const struct alert *alert)
     return alert->due != 0 || (alert->notified != 0 && !alert_is_active(alert));
 }
 
-/* Returns a reference to the share that is charged for an alert with this latest event, or NULL if out of memory. */
+/* Returns a reference to the share that is charged for an alert with this latest event. */
 static struct fair_share *share_for(struct alert_table *table, const struct alert_record *r, bool is_evictable)
 {
     const char *service = is_evictable ? EVICTABLE_ALERTS : r->event.service;
@@ -246,14 +241,12 @@ static struct fair_share *share_for(struct alert_table *table, const struct aler
     return fair_get(&table->shares, alert_record_token(r), service);
 }
 
-/* Charges an alert that holds no slots to the share where it now belongs or, if memory runs out, to its old one. */
+/* Charges an alert that holds no slots to the share where it now belongs. */
 static void occupy_share(struct alert_table *table, struct alert *alert)
 {
     struct fair_share *share = share_for(table, alert->newest, !list_is_empty(&alert->evictable));
-    if (share != NULL) {
-        fair_put(&table->shares, alert->share);
-        alert->share = share;
-    }
+    fair_put(&table->shares, alert->share);
+    alert->share = share;
     fair_occupy(alert->share, &alert->in_share, alert->newest->n_slots);
 }
 
@@ -264,24 +257,15 @@ void alerts_mark_changed(struct alert_table *table, struct alert *alert)
     list_move(&table->all, &alert->link);
 }
 
-int alerts_add(struct alert_table *table, struct alert_record *r, struct alert **out)
+struct alert *alerts_add(struct alert_table *table, struct alert_record *r)
 {
     char key[KEY_MAX];
     size_t len = make_key(r->event.service, r->event.subject, key);
-    struct alert *alert = malloc(sizeof(*alert) + len + 1);
-    if (alert == NULL)
-        return ERR_NOMEM;
+    struct alert *alert = xmalloc(sizeof(*alert) + len + 1);
     *alert = (struct alert){.newest = r, .began_us = r->event.wall_us, .severity = r->event.severity};
     alert->share = share_for(table, r, false);
-    if (alert->share == NULL) {
-        free(alert);
-        return ERR_NOMEM;
-    }
-    if (r->event.service != NULL && join_group(table, alert, r->event.service) != 0) {
-        fair_put(&table->shares, alert->share);
-        free(alert);
-        return ERR_NOMEM;
-    }
+    if (r->event.service != NULL)
+        join_group(table, alert, r->event.service);
     memcpy(alert->key, key, len + 1);
     list_init(&alert->link);
     list_init(&alert->evictable);
@@ -294,8 +278,7 @@ int alerts_add(struct alert_table *table, struct alert_record *r, struct alert *
     map_insert(&table->by_key, &alert->by_key, hash_bytes(key, len, table->hash_key));
     fair_occupy(alert->share, &alert->in_share, r->n_slots);
     alerts_mark_changed(table, alert);
-    *out = alert;
-    return 0;
+    return alert;
 }
 
 void alerts_update(struct alert_table *table, struct alert *alert, struct alert_record *r)
@@ -380,7 +363,7 @@ static struct alert *oldest_evictable(struct alert_table *table, const struct al
 {
     struct fair_share *share = fair_get(&table->shares, alert_record_token(r), EVICTABLE_ALERTS);
     struct alert *oldest = NULL;
-    if (share != NULL && !list_is_empty(&share->waiting))
+    if (!list_is_empty(&share->waiting))
         oldest = alert_in_share(share->waiting.next);
     fair_put(&table->shares, share);
     return oldest;

@@ -28,8 +28,8 @@ struct alert_record {
     char strings[];
 };
 
-/* Copies the event and its strings, and takes a reference to `spec` unless it is NULL. Returns 0 or ERR_NOMEM. */
-int alert_record_new(const struct alert_event *event, struct instance_spec *spec, struct alert_record **out) MUST_CHECK;
+/* Copies the event and its strings, and takes a reference to `spec` unless it is NULL. */
+struct alert_record *alert_record_new(const struct alert_event *event, struct instance_spec *spec);
 /* Takes another reference to the record, and returns `r`. */
 struct alert_record *alert_record_ref(struct alert_record *r);
 void alert_record_unref(struct alert_record *r); /* accepts NULL */
@@ -93,7 +93,7 @@ struct alert_table {
     struct list looping; /* in the order of last_crash_us */
     struct fair_queue shares;
     uint64_t hash_key, n_changes;
-    uint32_t dropped[ALERT_KINDS]; /* alerts dropped since startup for lack of memory or table space */
+    uint32_t dropped[ALERT_KINDS]; /* alerts dropped since startup for lack of table space */
 };
 
 static inline bool alert_is_active(const struct alert *alert) /* True if the alert's latest event is a failure. */
@@ -112,9 +112,8 @@ void alerts_fini(struct alert_table *table);
 struct alert *alerts_find(const struct alert_table *table, const char *service, const char *subject);
 /* Returns the group of a service's alerts, or NULL if it has none. */
 struct alert_group *alerts_find_group(const struct alert_table *table, const char *service);
-/* Adds an alert, taking ownership of `r` on success. The table may exceed ALERTS_MAX until alerts_trim. Returns 0 or
- * ERR_NOMEM. */
-int alerts_add(struct alert_table *table, struct alert_record *r, struct alert **out) MUST_CHECK;
+/* Adds and returns an alert, taking ownership of `r`. The table may exceed ALERTS_MAX until alerts_trim. */
+struct alert *alerts_add(struct alert_table *table, struct alert_record *r);
 /* Iterates over the alerts, least recently updated first. Pass NULL to start; returns NULL at the end. */
 struct alert *alerts_next(const struct alert_table *table, const struct alert *after);
 /* Returns the first alert updated after change number `change`, or NULL. */
@@ -144,7 +143,7 @@ const struct alert *alert_tracker_next(const struct alert_tracker *tracker, cons
 /* Returns the event's service, or NULL if it is not in the registry. */
 const struct service *alert_tracker_service(const struct alert_tracker *tracker, const struct alert_event *event);
 /* Restores an alert saved by a previous process or leader. An active alert that is new to this process is marked
- * unverified. Returns NULL if memory runs out. */
+ * unverified. */
 struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct alert_event *saved, uint64_t began_us,
                                     enum alert_severity severity);
 /* Rebuilds the alerts of instances and services from the restored history, after a restart. The notifiers' saved state

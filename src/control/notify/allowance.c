@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/xalloc.h"
 
 static uint64_t subject_hash(const struct allowances *all, const char *service, const struct instance *i)
 {
@@ -52,9 +53,7 @@ struct allowance *allowance_of_name(const struct allowances *all, enum allowance
 static struct allowance *add(struct allowances *all, struct allowance fields, const char *service)
 {
     size_t service_size = strlen(service) + 1;
-    struct allowance *a = malloc(sizeof(*a) + service_size + strlen(fields.tag) + 1);
-    if (a == NULL)
-        return NULL;
+    struct allowance *a = xmalloc(sizeof(*a) + service_size + strlen(fields.tag) + 1);
     *a = fields;
     strcpy(a->service, service);
     a->tag = strcpy(a->service + service_size, fields.tag);

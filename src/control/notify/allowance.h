@@ -35,8 +35,8 @@ void allowances_fini(struct allowances *all);
 struct allowance *allowance_of_instance(const struct allowances *all, const struct instance *i);
 struct allowance *allowance_of_name(const struct allowances *all, enum allowance_kind kind, const char *service,
                                     const char *tag); /* `tag` is "" for the service itself. */
-/* These begin an allowance unless one is running, and return it, or NULL if out of memory. The caller must end the
- * allowance of an instance before that leaves the registry. */
+/* These begin an allowance unless one is running, and return it. The caller must end the allowance of an instance
+ * before that leaves the registry. */
 struct allowance *allowance_begin_instance(struct allowances *all, const struct instance *i, uint64_t wall_us);
 struct allowance *allowance_begin_name(struct allowances *all, enum allowance_kind kind, const char *service,
                                        const char *tag, uint64_t wall_us);

@@ -8,6 +8,7 @@
 
 #include "base/hash.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "control/notify/private.h"
 
 #define DETAIL_SLOTS_MAX 64 /* The listed events show about 256 KiB of large specs, so that a receiver accepts them. */
@@ -113,52 +114,38 @@ struct turn {
 };
 
 /* Orders the alerts so that their tokens take turns, each with its most severe and then its oldest alerts first. A
- * message that has room for only some of them then omits those of the token with the most. Returns 0 or ERR_NOMEM. */
-static int order_alerts(struct alert **alerts, size_t n_alerts, struct turn *turns, struct fair_queue *queue)
+ * message that has room for only some of them then omits those of the token with the most. */
+static void order_alerts(const struct notify *n, struct alert **alerts, size_t n_alerts)
 {
+    struct fair_queue queue;
+    fair_init(&queue, 0, n->alerts->hash_key);
+    struct turn *turns = xcalloc(n_alerts, sizeof(*turns));
     for (int severity = SEVERITY_CRITICAL; severity >= SEVERITY_INFO; severity--) {
         for (size_t i = 0; i < n_alerts; i++) {
             const struct alert_record *r = alerts[i]->newest;
             if (r->event.severity != (enum alert_severity)severity)
                 continue;
-            struct fair_share *share = fair_get(queue, alert_record_token(r), NULL); /* fair_fini frees it. */
-            if (share == NULL)
-                return ERR_NOMEM;
+            struct fair_share *share = fair_get(&queue, alert_record_token(r), NULL); /* fair_fini frees it. */
             turns[i].alert = alerts[i];
             fair_push(share, &turns[i].link);
         }
     }
     for (size_t i = 0; i < n_alerts; i++)
-        alerts[i] = CONTAINER_OF(fair_pop(queue), struct turn, link)->alert;
-    return 0;
-}
-
-/* Calls order_alerts with temporary storage. Returns 0 or ERR_NOMEM. */
-static int sort_alerts(const struct notify *n, struct alert **alerts, size_t n_alerts)
-{
-    struct fair_queue queue;
-    fair_init(&queue, 0, n->alerts->hash_key);
-    struct turn *turns = calloc(n_alerts, sizeof(*turns));
-    int rc = ERR_NOMEM;
-    if (turns != NULL)
-        rc = order_alerts(alerts, n_alerts, turns, &queue);
+        alerts[i] = CONTAINER_OF(fair_pop(&queue), struct turn, link)->alert;
     free(turns);
     fair_fini(&queue);
-    return rc;
 }
 
 /* Fills the message's event list, with at most NOTIFY_LISTED events except for Alertmanager. The list is stored in
- * n->listed and replaces that of the previous message. Returns 0 or ERR_NOMEM. */
-static int list_events(struct notify *n, const struct notify_receiver *to, struct alert *const *all, size_t n_all,
-                       struct notify_message *m)
+ * n->listed and replaces that of the previous message. */
+static void list_events(struct notify *n, const struct notify_receiver *to, struct alert *const *all, size_t n_all,
+                        struct notify_message *m)
 {
     size_t n_listed = n_all;
     if (!is_alertmanager(to->config))
         n_listed = MIN(n_all, NOTIFY_LISTED);
     free(n->listed);
-    n->listed = calloc(n_listed, sizeof(*n->listed));
-    if (n->listed == NULL)
-        return ERR_NOMEM;
+    n->listed = xcalloc(n_listed, sizeof(*n->listed));
     uint32_t n_detail_slots = 0;
     for (size_t i = 0; i < n_listed; i++) {
         const struct alert_record *r = all[i]->newest;
@@ -176,7 +163,6 @@ static int list_events(struct notify *n, const struct notify_receiver *to, struc
     }
     m->events = n->listed;
     m->n_events = n_listed;
-    return 0;
 }
 
 /* Collects the alerts that the notifier should receive in `out`, oldest first, and returns their number. A reminder for
@@ -219,35 +205,23 @@ static void include_alerts(const struct notify *n, const struct notify_receiver 
         m->id ^= hash_text(n->sender, 0); /* other nodes may use the same number */
 }
 
-/* Selects the alerts for the notifier, marks them as in flight, and fills in the message's events and counts.
- * `selected` is scratch space for all alerts. Returns 0, ERR_NOTFOUND if there is nothing to send, or ERR_NOMEM. */
-static int fill_message(struct notify *n, struct notify_receiver *to, struct alert **selected, struct notify_message *m)
+bool notify_compose(struct notify *n, struct notify_receiver *to, const struct loop_time *t, struct notify_message *m)
 {
+    struct alert **selected = xmalloc(n->alerts->by_key.len * sizeof(*selected));
     size_t n_selected = select_alerts(n, to, selected);
-    if (n_selected == 0)
-        return ERR_NOTFOUND;
-    int rc = sort_alerts(n, selected, n_selected);
-    if (rc != 0)
-        return rc;
+    if (n_selected == 0) {
+        free(selected);
+        return false;
+    }
+    *m = (struct notify_message){
+        .notifier = to->name, .sender = n->sender, .wall_us = t->wall_us, .is_repeat = to->is_repeat};
+    order_alerts(n, selected, n_selected);
     if (is_alertmanager(to->config)) /* The others stay due. */
         n_selected = MIN(n_selected, NOTIFY_ALERTS);
     include_alerts(n, to, selected, n_selected, m);
-    rc = list_events(n, to, selected, n_selected, m);
-    if (rc != 0)
-        return rc;
+    list_events(n, to, selected, n_selected, m);
     m->n_services = count_services(selected, n_selected);
     count_dropped(n, to, m);
-    return 0;
-}
-
-int notify_compose(struct notify *n, struct notify_receiver *to, const struct loop_time *t, struct notify_message *m)
-{
-    *m = (struct notify_message){
-        .notifier = to->name, .sender = n->sender, .wall_us = t->wall_us, .is_repeat = to->is_repeat};
-    struct alert **selected = malloc((n->alerts->by_key.len + 1) * sizeof(*selected));
-    if (selected == NULL)
-        return ERR_NOMEM;
-    int rc = fill_message(n, to, selected, m);
     free(selected);
-    return rc;
+    return true;
 }

@@ -78,7 +78,6 @@ void notify_mail(const struct notify_message *m, const struct notify_mail *mail,
     buf_init(&text, 0);
     notify_text(m, NOTIFY_LISTED, &text);
     put_quoted(&text, out);
-    out->failed |= text.failed;
     buf_fini(&text);
 }
 
@@ -123,7 +122,6 @@ static void write_chat(const struct notify_message *m, size_t max, bool is_slack
         else
             buf_putc(out, c);
     }
-    out->failed |= plain.failed;
     buf_fini(&plain);
 }
 
@@ -139,7 +137,6 @@ static void put_chat(const struct notify_message *m, const char *key, bool is_sl
         write_chat(m, max, is_slack, &text);
     }
     json_text(j, key, buf_cstr(&text));
-    j->out->failed |= text.failed;
     buf_fini(&text);
 }
 

@@ -1,5 +1,5 @@
-/* Rewrites the current history chunk at most once per second when there are new events. If memory runs out, the write
- * is retried a second later. Loading skips invalid lines, such as hand-edited ones. */
+/* Rewrites the current history chunk at most once per second when there are new events. Loading skips invalid lines,
+ * such as hand-edited ones. */
 #include "control/notify/history.h"
 
 #include <inttypes.h>
@@ -83,10 +83,8 @@ static void write_chunk(struct history *h)
         alert_line_write(event, &value);
         last_number = event->number;
     }
-    if (!value.failed) {
-        save_chunk(h, h->chunk, value.data, value.len);
-        h->saved = last_number;
-    }
+    save_chunk(h, h->chunk, value.data, value.len);
+    h->saved = last_number;
     if (!has_room_for_line(&value)) {
         h->from = last_number;
         h->chunk++;
@@ -114,10 +112,6 @@ uint64_t history_tick(struct history *h, const struct loop_time *t)
 
 void history_flush(struct history *h)
 {
-    while (has_unsaved_events(h)) {
-        uint64_t saved_before = h->saved;
+    while (has_unsaved_events(h))
         write_chunk(h);
-        if (h->saved <= saved_before) /* Memory has run out. */
-            return;
-    }
 }

@@ -179,5 +179,5 @@ void host_alert_merge(struct alert_tracker *tracker, struct alert *alert, const 
             .skips_history = cause->skips_history};
         host_alert = report(tracker, spec_keeper_host(spec), update);
     }
-    alerts_merge(&tracker->alerts, alert, is_raised(host_alert) ? host_alert : NULL);
+    alerts_merge(&tracker->alerts, alert, host_alert);
 }

@@ -11,6 +11,7 @@
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "control/notify/rules.h"
 #include "control/notify/text.h"
 #include "control/notify/tracker.h"
@@ -82,7 +83,7 @@ static void track_allowance(struct allowances *all, const struct registry_change
         return;
     char reason[CHECKS_REASON_MAX];
     free(a->reason);
-    a->reason = i->verdict.state == STATE_CRITICAL ? strdup(change_health_reason(x, reason)) : NULL;
+    a->reason = i->verdict.state == STATE_CRITICAL ? xstrdup(change_health_reason(x, reason)) : NULL;
 }
 
 bool alert_awaits_start(const struct alert_tracker *tracker, const struct instance *i)
@@ -200,8 +201,7 @@ static void record_crash(struct alert_tracker *tracker, const struct instance *i
         update.spec = alert->newest->spec;
     }
     alert = update_alert(tracker, alert, &update);
-    if (alert != NULL)
-        note_predecessor(alert, i);
+    note_predecessor(alert, i);
 }
 
 static void judge_removal(struct alert_tracker *tracker, const struct occasion *o, const struct registry_change *x)
@@ -277,11 +277,11 @@ static bool awaits_outage(struct alert_tracker *tracker, const struct occasion *
         return false;
     }
     struct allowance *a = allowance_begin_name(&tracker->allowances, ALLOWANCE_OUTAGE, o->name, tag, o->wall_us);
-    if (a != NULL && o->failure != NULL) { /* A last resort has no alert that would remember it. */
+    if (o->failure != NULL) { /* A last resort has no alert that would remember it. */
         free(a->reason);
-        a->reason = strdup(o->failure);
+        a->reason = xstrdup(o->failure);
     }
-    return a != NULL;
+    return true;
 }
 
 static void update_tag_alert(struct alert_tracker *tracker, const struct occasion *o, const char *tag)
@@ -301,12 +301,13 @@ static void update_tag_alert(struct alert_tracker *tracker, const struct occasio
     update_alert(tracker, alert, &update);
 }
 
-/* Delays the alert for a missing tag by a start allowance. Returns false if it is not missing, or memory ran out. */
+/* Delays the alert for a missing tag by a start allowance. Returns false if it is not missing. */
 static bool await_tag(struct alert_tracker *tracker, const struct occasion *o, const char *tag)
 {
     if (judge_tag(o->service, tag) != TAG_MISSING)
         return false;
-    return allowance_begin_name(&tracker->allowances, ALLOWANCE_TAG, o->name, tag, o->wall_us) != NULL;
+    allowance_begin_name(&tracker->allowances, ALLOWANCE_TAG, o->name, tag, o->wall_us);
+    return true;
 }
 
 /* Raises an alert for each check tag that has lost its last holder by this change, unless that is a drain or a restart.
@@ -336,8 +337,8 @@ static void judge_count(struct alert_tracker *tracker, const struct occasion *o)
         n_counted += s->by_state[STATE_STARTING];
     bool is_short = n_counted < s->policy.min_instances;
     if (is_short && !is_raised(alert) && !o->is_count_overdue) {
-        if (allowance_begin_name(&tracker->allowances, ALLOWANCE_COUNT, o->name, "", o->wall_us) != NULL)
-            return;
+        allowance_begin_name(&tracker->allowances, ALLOWANCE_COUNT, o->name, "", o->wall_us);
+        return;
     }
     allowance_end(&tracker->allowances, allowance_of_name(&tracker->allowances, ALLOWANCE_COUNT, o->name, ""));
     char reason[sizeof("min_instances is 65535")];
@@ -392,11 +393,11 @@ static enum alert_kind reach_verdict(struct alert_tracker *tracker, const struct
     if (awaits_outage(tracker, o, "", serves_only_critical && !was_down))
         return ALERT_SERVICE_UP;
     enum service_verdict verdict = service_verdict(facts);
-    if (verdict != VERDICT_PENDING)
+    if (verdict == VERDICT_PENDING)
+        allowance_begin_name(&tracker->allowances, ALLOWANCE_VERDICT, o->name, "", o->wall_us);
+    else
         allowance_end(&tracker->allowances, pending);
-    else if (allowance_begin_name(&tracker->allowances, ALLOWANCE_VERDICT, o->name, "", o->wall_us) != NULL && was_down)
-        return ALERT_SERVICE_DOWN;
-    if (verdict == VERDICT_DOWN)
+    if (verdict == VERDICT_DOWN || (verdict == VERDICT_PENDING && was_down))
         return ALERT_SERVICE_DOWN;
     return facts.n_healthy > 0 ? ALERT_SERVICE_UP : ALERT_REMOVED;
 }

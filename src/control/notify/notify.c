@@ -23,6 +23,7 @@
 #include "base/clock.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 
 #define BACKOFF_MIN_MS 1000 /* initial retry delay; doubles with each failure */
 #define BACKOFF_MAX_MS (5 * 60 * 1000)
@@ -30,19 +31,16 @@
 #define SETTLE_MS      6000  /* time allowed after startup for service files and imports to load */
 #define MATCH_BUDGET   2000  /* budget of filter and silence name comparisons per event loop iteration */
 
-int notify_new(const struct notify_callbacks *h, struct alert_tracker *tracker, const char *sender, struct notify **out)
+struct notify *notify_new(const struct notify_callbacks *h, struct alert_tracker *tracker, const char *sender)
 {
-    struct notify *n = calloc(1, sizeof(*n));
-    if (n == NULL)
-        return ERR_NOMEM;
+    struct notify *n = xcalloc(1, sizeof(*n));
     n->callbacks = *h;
     n->tracker = tracker;
     n->alerts = alert_tracker_table(tracker);
     n->sender = sender;
     n->tracker_ms = NEVER_MS;
     silences_init(n);
-    *out = n;
-    return 0;
+    return n;
 }
 
 void notify_free(struct notify *n)
@@ -287,19 +285,16 @@ static void schedule_reminder(struct notify_receiver *to, const struct loop_time
 }
 
 /* Starts sending the due alerts or, if there are none or it is its turn, the reminder. If the message would be empty,
- * clears has_due or schedules the next reminder instead. If composing it fails, schedules a retry. */
+ * clears has_due or schedules the next reminder instead. */
 static void send_message(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     struct notify_message m;
     to->is_repeat = !to->has_due || to->is_reminder_next;
     to->is_reminder_next = false;
     to->has_closed_window = false;
-    int rc = notify_compose(n, to, t, &m);
-    if (rc == 0) {
+    if (notify_compose(n, to, t, &m)) {
         to->in_flight = m.id;
         n->callbacks.send(n->callbacks.arg, to->config, &m);
-    } else if (rc != ERR_NOTFOUND) {
-        back_off(to, &(struct notify_outcome){.code = rc}, t);
     } else if (to->is_repeat) {
         schedule_reminder(to, t); /* nothing to repeat: all alerts are muted or resolved */
     } else {

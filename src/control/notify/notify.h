@@ -51,9 +51,8 @@ struct notify_callbacks {
     void (*log_silence)(const struct silence_request *request);
 };
 
-/* Borrows the tracker and `sender`, the node or host name shown in messages. Returns 0 or ERR_NOMEM. */
-int notify_new(const struct notify_callbacks *h, struct alert_tracker *tracker, const char *sender,
-               struct notify **out) MUST_CHECK;
+/* Borrows the tracker and `sender`, the node or host name shown in messages. */
+struct notify *notify_new(const struct notify_callbacks *h, struct alert_tracker *tracker, const char *sender);
 void notify_free(struct notify *n); /* call before freeing the alert tracker; accepts NULL */
 /* Declares that other nodes may have the same notifiers. Call it before notify_configure. A new notifier then starts
  * with its bit of notify_set_sending cleared, and the saved state of a removed one is left to them. */
@@ -115,7 +114,7 @@ struct notify_silence {
 };
 /* Suppresses a service's notifications until `until_us` (wall clock). A past time or 0 ends it. Alerts that are still
  * active when it ends are sent. Does not save the silence. Returns 0, ERR_BADARG (invalid name or
- * overlong note), ERR_LIMIT or ERR_NOMEM. */
+ * overlong note) or ERR_LIMIT. */
 int notify_silence(struct notify *n, const struct notify_silence *s, const struct loop_time *t,
                    struct err *e) MUST_CHECK;
 /* Applies a request within the write rate quota of the client's token, and logs it. Returns 0, ERR_QUOTA, ERR_BADARG

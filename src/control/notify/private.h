@@ -145,10 +145,9 @@ struct event notify_setting_event(struct notify *n, enum event_type type, const 
 void dismissal_apply(struct notify *n, const char *value, uint64_t wall_us);
 
 /* Composes a message of the due alerts, or of the active alerts for a reminder, and marks them as in flight. The
- * message is valid until the next call or notify_free. Returns 0, ERR_NOTFOUND if there is nothing to send, or
- * ERR_NOMEM. */
-int notify_compose(struct notify *n, struct notify_receiver *to, const struct loop_time *t,
-                   struct notify_message *m) MUST_CHECK;
+ * message is valid until the next call or notify_free. Returns false if there is nothing to send. */
+bool notify_compose(struct notify *n, struct notify_receiver *to, const struct loop_time *t,
+                    struct notify_message *m) MUST_CHECK;
 
 /* Saves the next piece of delivery state to the store. Returns false if no save is due. */
 bool notify_save(struct notify *n, const struct loop_time *t);

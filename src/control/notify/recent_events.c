@@ -5,15 +5,13 @@
 #include <string.h>
 
 #include "base/minmax.h"
+#include "base/xalloc.h"
 
-int recent_events_init(struct recent_events *recent, uint32_t cap, uint64_t hash_key)
+void recent_events_init(struct recent_events *recent, uint32_t cap, uint64_t hash_key)
 {
     cap = MAX(cap, 1);
-    recent->records = calloc((size_t)cap + 1, sizeof(struct alert_record *));
-    if (recent->records == NULL)
-        return ERR_NOMEM;
+    recent->records = xcalloc((size_t)cap + 1, sizeof(struct alert_record *));
     fair_init(&recent->shares, cap, hash_key);
-    return 0;
 }
 
 void recent_events_fini(struct recent_events *recent)
@@ -55,8 +53,6 @@ void recent_events_append(struct recent_events *recent, struct alert_record *r)
 {
     recent->last = r->event.number;
     struct fair_share *share = fair_get(&recent->shares, alert_record_token(r), NULL);
-    if (share == NULL)
-        return;
     fair_occupy(share, &r->in_history, r->n_slots);
     recent->records[recent->n++] = alert_record_ref(r);
     while (recent->shares.root.running > recent->shares.limit)

@@ -12,11 +12,10 @@ struct recent_events {
     uint64_t last;            /* number of the newest event */
 };
 
-/* Prepares a zeroed struct for `cap` events, at least one. Returns 0 or ERR_NOMEM; call recent_events_fini in either
- * case. */
-int recent_events_init(struct recent_events *recent, uint32_t cap, uint64_t hash_key) MUST_CHECK;
+/* Prepares a zeroed struct for `cap` events, at least one. */
+void recent_events_init(struct recent_events *recent, uint32_t cap, uint64_t hash_key);
 void recent_events_fini(struct recent_events *recent);
-/* Appends a record whose number is above recent->last, and takes a reference to it. Skips it if out of memory. */
+/* Appends a record whose number is above recent->last, and takes a reference to it. */
 void recent_events_append(struct recent_events *recent, struct alert_record *r);
 /* Returns the index of the oldest event whose number is above `after`, or recent->n. */
 uint32_t recent_events_index(const struct recent_events *recent, uint64_t after);

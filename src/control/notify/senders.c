@@ -32,18 +32,17 @@ static struct announcement announcement_in(const struct kv_entry *entry)
     return (struct announcement){.text = entry->data, .len = entry->len};
 }
 
-int senders_load(struct senders *s, const char *node, const char *text, size_t len, uint64_t wall_us)
+void senders_load(struct senders *s, const char *node, const char *text, size_t len, uint64_t wall_us)
 {
     struct kv_entry *entry = kv_find(&s->announcements, node);
     const struct announcement old = announcement_in(entry);
     const struct announcement next = {.text = text, .len = len};
     if (!is_self(s, node))
         announcement_resolve_alerts(&old, &next, s->notify, wall_us);
-    if (len > 0)
-        return kv_set(&s->announcements, node, text, len);
+    if (len > 0 && kv_set(&s->announcements, node, text, len) == 0)
+        return;
     if (entry != NULL)
         kv_remove(&s->announcements, entry);
-    return 0;
 }
 
 bool senders_is_announced(const struct senders *s, const char *text, size_t len)

@@ -18,13 +18,13 @@ struct senders {
     uint64_t wanted_since_ms;
 };
 
-/* Borrows the arguments. Returns 0 or ERR_NOMEM. Call senders_fini in every case. */
+/* Borrows the arguments. */
 void senders_init(struct senders *s, struct notify *notify, const struct node_list *nodes);
 void senders_fini(struct senders *s);
 
-/* Replaces a node's announcement, and resolves the alerts that it no longer has. A `len` of 0 removes it. Returns 0,
- * or ERR_NOMEM, after which it must be called again. */
-int senders_load(struct senders *s, const char *node, const char *text, size_t len, uint64_t wall_us) MUST_CHECK;
+/* Replaces a node's announcement, and resolves the alerts that it no longer has. A `len` of 0 removes it, as does
+ * one above KV_VALUE_MAX, which the store never reports. */
+void senders_load(struct senders *s, const char *node, const char *text, size_t len, uint64_t wall_us);
 /* Returns true if this is the announcement that the store has for this node. */
 bool senders_is_announced(const struct senders *s, const char *text, size_t len);
 /* Raises the alerts that the other nodes have announced. */

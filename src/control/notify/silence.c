@@ -15,6 +15,7 @@
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
+#include "base/xalloc.h"
 #include "control/notify/private.h"
 
 #define SILENCES_MAX      1000
@@ -44,17 +45,11 @@ static struct silence *find(const struct notify *n, const char *folded)
     return NULL;
 }
 
-/* Creates a silence with the name and token of `silence`. Returns NULL if out of memory. */
+/* Creates a silence with the name and token of `silence`. */
 static struct silence *add(struct notify *n, const struct notify_silence *silence)
 {
-    struct silence *s = calloc(1, sizeof(*s));
-    if (s == NULL)
-        return NULL;
+    struct silence *s = xcalloc(1, sizeof(*s));
     s->share = fair_get(&n->silence_shares, silence->token, silence->service);
-    if (s->share == NULL) {
-        free(s);
-        return NULL;
-    }
     strcpy(s->service, silence->service);
     if (silence->token != NULL)
         CSTR_COPY(s->token, silence->token);
@@ -104,7 +99,7 @@ void silences_free(struct notify *n)
 }
 
 /* Adds, replaces or, if until_us is 0, removes a silence in memory. The service name must be valid and normalised.
- * Returns 0, ERR_LIMIT or ERR_NOMEM. */
+ * Returns 0 or ERR_LIMIT. */
 static int apply(struct notify *n, const struct notify_silence *silence, struct err *e)
 {
     struct silence *s = find(n, silence->service);
@@ -117,8 +112,6 @@ static int apply(struct notify *n, const struct notify_silence *silence, struct 
         if (n->silences_by_name.len == SILENCES_MAX)
             return err_set(e, ERR_LIMIT, "too many alert silences: at most %d", SILENCES_MAX);
         s = add(n, silence);
-        if (s == NULL)
-            return err_set_code(e, ERR_NOMEM);
     }
     s->until_us = silence->until_us;
     s->storage = silence->storage;
@@ -161,7 +154,7 @@ int notify_check_pattern(const char *service, struct err *e)
 static bool is_share_full(struct notify *n, const char *token)
 {
     struct fair_share *share = fair_get(&n->silence_shares, token, NULL);
-    bool is_full = share != NULL && fair_is_full(&n->silence_shares, share);
+    bool is_full = fair_is_full(&n->silence_shares, share);
     fair_put(&n->silence_shares, share);
     return is_full;
 }

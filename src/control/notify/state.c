@@ -62,12 +62,12 @@ static void write_alert_line(const struct notify *n, const struct notify_receive
 }
 
 /* Saves `value` as the next part of the notifier's state, and advances to the following part. Skips the write if the
- * hash shows that the store already has the value, or if the buffer ran out of memory. */
+ * hash shows that the store already has the value. */
 static void save_next_value(struct notify *n, struct notify_receiver *from, struct buf *value)
 {
     struct notifier_values *v = &from->values;
     uint64_t hash = hash_bytes(value->data, value->len, n->alerts->hash_key);
-    if (!value->failed && hash != v->hashes[v->next])
+    if (hash != v->hashes[v->next])
         save_value(n, from, v->next, buf_cstr(value), value->len);
     v->hashes[v->next] = hash;
     v->next++;
@@ -172,8 +172,6 @@ static void restore_line(struct notify *n, struct notify_receiver *to, char *lin
     else
         event.severity = SEVERITY_INFO;
     struct alert *alert = alert_tracker_restore(n->tracker, &event, began_us, severity);
-    if (alert == NULL)
-        return;
     bool is_due = (flags & FLAG_DUE) != 0;
     notify_set_bit(&alert->notified, to, (flags & FLAG_NOTIFIED) != 0);
     notify_set_bit(&alert->due, to, is_due);

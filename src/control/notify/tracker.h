@@ -72,8 +72,7 @@ static inline uint64_t instance_event_number(uint64_t revision)
 /* alert_event.c */
 
 /* Raises, changes or resolves the subject's alert, which is NULL if it has none. Repeating the current state only
- * verifies the alert. If the event cannot be recorded, a new failure is counted as dropped, and an active alert is
- * marked unverified. Returns the alert, or NULL if there is none. */
+ * verifies the alert. Returns the alert, or NULL if there is none, which never happens for a failure. */
 struct alert *update_alert(struct alert_tracker *tracker, struct alert *alert, struct alert_update *update);
 
 /* host_alert.c */

@@ -17,6 +17,7 @@
 
 #include "base/text/cstr.h"
 #include "base/text/utf8.h"
+#include "base/xalloc.h"
 #include "model/access/access.h"
 
 /* Nodes that write at the same time can take a cluster somewhat above its limits. */
@@ -76,42 +77,29 @@ const char *backup_find_instances(const char *text, size_t len)
 }
 
 /* If *text, which is from `p`, has U+FFFD, this warns and points *text to a copy with '?' instead. */
-static int shorten_text(struct decoder *d, const struct json_pos *p, const char **text)
+static void shorten_text(struct decoder *d, const struct json_pos *p, const char **text)
 {
     if (strstr(*text, UTF8_REPLACEMENT) == NULL)
-        return 0;
+        return;
     char *copy = arena_copy(&d->arena, *text, strlen(*text));
-    if (copy == NULL)
-        return decoder_nomem(d);
     utf8_shorten_replacements(copy);
     *text = copy;
     json_pos_warn(&d->text, p, "the backup has lost bytes that were not UTF-8; each becomes \"?\"");
-    return 0;
 }
 
-int backup_fit_text(struct decoder *d, struct definition *def)
+void backup_fit_text(struct decoder *d, struct definition *def)
 {
     struct spec_input in;
-    struct instance_spec *spec = NULL;
-    int rc = definition_input(d, def, &in);
-    if (rc != 0)
-        return rc;
-    rc = spec_new(&in, &spec_default_limits, &spec, NULL);
-    spec_unref(spec);
-    if (rc == ERR_NOMEM)
-        return decoder_nomem(d);
-    if (rc == 0)
-        return 0;
-    for (enum attribute_id id = 0; id < N_REGISTER_OPTIONS; id++) {
-        for (struct definition_item *item = def->first[id]; item != NULL; item = item->next) {
-            if (item->pos.value == NULL) /* The decoder has added it. */
-                continue;
-            rc = shorten_text(d, &item->pos, &item->value);
-            if (rc != 0)
-                return rc;
-        }
+    struct instance_spec *spec;
+    definition_input(d, def, &in);
+    if (spec_new(&in, &spec_default_limits, &spec, NULL) == 0) {
+        spec_unref(spec);
+        return;
     }
-    return 0;
+    for (enum attribute_id id = 0; id < N_REGISTER_OPTIONS; id++)
+        for (struct definition_item *item = def->first[id]; item != NULL; item = item->next)
+            if (item->pos.value != NULL) /* Otherwise the decoder has added it. */
+                shorten_text(d, &item->pos, &item->value);
 }
 
 struct override_fields {
@@ -139,9 +127,7 @@ static int read_override(struct decoder *d, const struct json_pos *p, struct ove
     if (!is_for_host && !is_for_service)
         return decoder_error(d, p, "expected either \"service\", with or without \"id\", or \"host\"");
     if (f.reason.text != NULL && strlen(f.reason.text) > OVERRIDE_REASON_MAX)
-        rc = shorten_text(d, &f.reason.pos, &f.reason.text);
-    if (rc != 0)
-        return rc;
+        shorten_text(d, &f.reason.pos, &f.reason.text);
     const struct override_request q = {
         .weight = f.weight.text, .priority = f.priority.text, .answer = f.answer.text, .reason = f.reason.text};
     struct err cause;
@@ -156,9 +142,7 @@ int backup_read_overrides(struct decoder *d, const struct json_pos *list, const 
     size_t n = json_array_size(list->value);
     if (!json_is_array(list->value) || n > BACKUP_OVERRIDES_MAX)
         return decoder_error(d, list, "expected a list of at most %d overrides", BACKUP_OVERRIDES_MAX);
-    file->overrides = calloc(n + 1, sizeof(*file->overrides));
-    if (file->overrides == NULL)
-        return decoder_nomem(d);
+    file->overrides = xcalloc(n, sizeof(*file->overrides));
     struct json_pos_iter iter = json_pos_iter(list);
     for (struct json_pos p; json_pos_next(&iter, &p);) {
         int rc = read_override(d, &p, &file->overrides[file->n_overrides]);
@@ -188,10 +172,7 @@ static int read_rights(struct decoder *d, const struct field_value *v, struct ba
     bool is_admin;
     if (strlen(v->text) > TOKEN_RIGHTS_MAX)
         return decoder_error(d, &v->pos, "more than %d bytes", TOKEN_RIGHTS_MAX);
-    int rc = access_rights_check(v->text, &is_admin, &cause);
-    if (rc == ERR_NOMEM)
-        return decoder_nomem(d);
-    if (rc != 0)
+    if (access_rights_check(v->text, &is_admin, &cause) != 0)
         return decoder_error(d, &v->pos, "%s", cause.text);
     strcpy(out->rights, v->text);
     return 0;
@@ -225,9 +206,7 @@ int backup_read_tokens(struct decoder *d, const struct json_pos *list, const str
     size_t n = json_array_size(list->value);
     if (!json_is_array(list->value) || n > BACKUP_TOKENS_MAX)
         return decoder_error(d, list, "expected a list of at most %d tokens", BACKUP_TOKENS_MAX);
-    file->tokens = calloc(n + 1, sizeof(*file->tokens));
-    if (file->tokens == NULL)
-        return decoder_nomem(d);
+    file->tokens = xcalloc(n, sizeof(*file->tokens));
     struct json_pos_iter iter = json_pos_iter(list);
     for (struct json_pos p; json_pos_next(&iter, &p);) {
         int rc = read_token(d, &p, &file->tokens[file->n_tokens]);

@@ -10,11 +10,9 @@
 
 /* ── items ── */
 
-int definition_add(struct decoder *d, struct definition *def, enum attribute_id id, const char *key, const char *value)
+void definition_add(struct decoder *d, struct definition *def, enum attribute_id id, const char *key, const char *value)
 {
     struct definition_item *item = arena_alloc(&d->arena, sizeof(*item));
-    if (item == NULL)
-        return decoder_nomem(d);
     *item = (struct definition_item){.key = key, .value = value};
     if (def->first[id] == NULL)
         def->first[id] = item;
@@ -22,57 +20,46 @@ int definition_add(struct decoder *d, struct definition *def, enum attribute_id 
         def->last[id]->next = item;
     def->last[id] = item;
     def->n_items++;
-    return 0;
 }
 
-int definition_add_meta(struct decoder *d, struct definition *def, const char *prefix, const char *suffix,
-                        const char *value)
+void definition_add_meta(struct decoder *d, struct definition *def, const char *prefix, const char *suffix,
+                         const char *value)
 {
     if (value == NULL)
-        return 0;
+        return;
     char *key = arena_alloc(&d->arena, strlen(prefix) + strlen(suffix) + 1);
-    if (key == NULL)
-        return decoder_nomem(d);
     strcpy(key, prefix);
     strcat(key, suffix);
-    return definition_add(d, def, ATTRIBUTE_META, key, value);
+    definition_add(d, def, ATTRIBUTE_META, key, value);
 }
 
-int definition_lists(struct decoder *d, const struct definition *def, struct attribute_lists *out)
+void definition_lists(struct decoder *d, const struct definition *def, struct attribute_lists *out)
 {
     out->tags = arena_alloc(&d->arena, def->n_items * sizeof(*out->tags));
     out->checks = arena_alloc(&d->arena, def->n_items * sizeof(*out->checks));
     out->meta = arena_alloc(&d->arena, def->n_items * sizeof(*out->meta));
     out->ports = arena_alloc(&d->arena, def->n_items * sizeof(*out->ports));
     out->region_addresses = arena_alloc(&d->arena, def->n_items * sizeof(*out->region_addresses));
-    if (out->tags == NULL || out->checks == NULL || out->meta == NULL || out->ports == NULL ||
-        out->region_addresses == NULL)
-        return decoder_nomem(d);
-    return 0;
 }
 
-int definition_input(struct decoder *d, const struct definition *def, struct spec_input *out)
+void definition_input(struct decoder *d, const struct definition *def, struct spec_input *out)
 {
     struct attribute_lists lists;
-    int rc = definition_lists(d, def, &lists);
+    definition_lists(d, def, &lists);
     *out = (struct spec_input){.address = def->address.text, .port = def->port.text};
-    for (enum attribute_id id = 0; rc == 0 && id < N_REGISTER_OPTIONS; id++)
+    for (enum attribute_id id = 0; id < N_REGISTER_OPTIONS; id++)
         for (const struct definition_item *item = def->first[id]; item != NULL; item = item->next)
             attribute_add(out, &lists, id, item->key, item->value);
-    return rc;
 }
 
 /* Appends a value, with its source position, to the attribute identified by v->field->arg. */
-static int add_item(struct decoder *d, struct definition *def, const char *key, const struct field_value *v)
+static void add_item(struct decoder *d, struct definition *def, const char *key, const struct field_value *v)
 {
-    int rc = definition_add(d, def, (enum attribute_id)v->field->arg, key, v->text);
-    if (rc != 0)
-        return rc;
+    definition_add(d, def, (enum attribute_id)v->field->arg, key, v->text);
     struct definition_item *item = def->last[v->field->arg];
     item->parent = *v->pos.up;
     item->pos = v->pos;
     item->pos.up = &item->parent;
-    return 0;
 }
 
 /* ── check identity ── */
@@ -100,9 +87,7 @@ int definition_put_check(struct decoder *d, struct definition *def, const struct
     if (item == NULL) {
         if (count_checks(def) >= DEFINITION_CHECKS_MAX)
             return err_set(d->text.err, ERR_LIMIT, "%s: more than %d checks", d->text.label, DEFINITION_CHECKS_MAX);
-        int rc = definition_add(d, def, ATTRIBUTE_CHECK, NULL, NULL);
-        if (rc != 0)
-            return rc;
+        definition_add(d, def, ATTRIBUTE_CHECK, NULL, NULL);
         item = def->last[ATTRIBUTE_CHECK];
     }
     item->value = c->spec;
@@ -118,13 +103,9 @@ int definition_name_checks(struct decoder *d, struct definition *def, const char
                        CONSUL_ID_MAX);
     size_t n = count_checks(def);
     size_t k = 0;
-    for (struct definition_item *item = def->first[ATTRIBUTE_CHECK]; item != NULL; item = item->next, k++) {
-        if (item->check.id != NULL)
-            continue;
-        int rc = decoder_copy(d, check_default_id(service_id, k, n, id), &item->check.id);
-        if (rc != 0)
-            return rc;
-    }
+    for (struct definition_item *item = def->first[ATTRIBUTE_CHECK]; item != NULL; item = item->next, k++)
+        if (item->check.id == NULL)
+            item->check.id = decoder_copy(d, check_default_id(service_id, k, n, id));
     return 0;
 }
 
@@ -146,11 +127,8 @@ static int describe_check(struct decoder *d, struct definition *def, const struc
                                 {META_OUTPUT, c->output}};
     char number[sizeof("65535")];
     *decimal_put(number, (uint16_t)(k + 1)) = '\0';
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        int rc = definition_add_meta(d, def, rows[i].key, number, rows[i].value);
-        if (rc != 0)
-            return rc;
-    }
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        definition_add_meta(d, def, rows[i].key, number, rows[i].value);
     return 0;
 }
 
@@ -181,8 +159,6 @@ static int store_address(struct decoder *d, const struct field_value *v, void *t
     def->address = *v;
     if (has_brackets)
         def->address.text = arena_copy(&d->arena, v->text + 1, len - 2);
-    if (def->address.text == NULL)
-        return decoder_nomem(d);
     return 0;
 }
 
@@ -192,7 +168,8 @@ static int store_single(struct decoder *d, const struct field_value *v, void *ta
     struct definition *def = target;
     if (def->first[v->field->arg] != NULL)
         return decoder_error(d, &v->pos, "the %s is already set by another key", attribute_table[v->field->arg].name);
-    return add_item(d, def, NULL, v);
+    add_item(d, def, NULL, v);
+    return 0;
 }
 
 /* Stores Consul's "weights.passing" as the weight. Consul's Go client sends 0 in a catalog registration without
@@ -216,11 +193,11 @@ static int store_check(struct decoder *d, const struct field_value *v, void *tar
         return 0;
     }
     int rc = definition_decode_check(d, &v->pos, &check);
-    if (rc == 0)
-        rc = add_item(d, def, NULL, &(struct field_value){.field = v->field, .pos = v->pos, .text = check.spec});
-    if (rc == 0)
-        def->last[ATTRIBUTE_CHECK]->check = check;
-    return rc;
+    if (rc != 0)
+        return rc;
+    add_item(d, def, NULL, &(struct field_value){.field = v->field, .pos = v->pos, .text = check.spec});
+    def->last[ATTRIBUTE_CHECK]->check = check;
+    return 0;
 }
 
 /* Stores a named port in Consul's form, which is an object with "name", "port" and "default" in a list. */
@@ -243,10 +220,10 @@ static int store_listed_port(struct decoder *d, struct field_value *v, struct de
     if (port.name.text == NULL || port.number.text == NULL)
         return decoder_error(d, &v->pos, "expected an object such as {\"name\": \"http\", \"port\": 8080}");
     v->text = port.number.text;
-    int rc = add_item(d, def, port.name.text, v);
-    if (rc == 0 && port.is_default.text != NULL && def->default_port == NULL)
+    add_item(d, def, port.name.text, v);
+    if (port.is_default.text != NULL && def->default_port == NULL)
         def->default_port = def->last[ATTRIBUTE_PORT];
-    return rc;
+    return 0;
 }
 
 /* Stores one element of the list or the map of a repeatable attribute. */
@@ -266,7 +243,8 @@ static int store_element(struct decoder *d, struct field_value *v, struct defini
         rc = field_parse(d, FIELD_STRING, v);
     if (rc != 0)
         return rc;
-    return add_item(d, def, v->pos.key, v);
+    add_item(d, def, v->pos.key, v);
+    return 0;
 }
 
 /* Reports that a list or map was expected. For a map, the example comes from the field's KEY=VALUE hint. */
@@ -355,7 +333,8 @@ static int store_one(struct decoder *d, const struct field_value *v, void *targe
 /* Stores the field's value as metadata, under the key that its row names in `option`. */
 static int store_as_meta(struct decoder *d, const struct field_value *v, void *def)
 {
-    return definition_add(d, def, ATTRIBUTE_META, v->field->option, v->text);
+    definition_add(d, def, ATTRIBUTE_META, v->field->option, v->text);
+    return 0;
 }
 
 /* Checks that the value is a number from 0 to 65535, and copies `v` to the field_value at offset `arg` of `target`. */
@@ -380,17 +359,14 @@ static int store_tagged_address(struct decoder *d, const struct json_pos *p, str
     };
     static const struct field_table table = {"a tagged address", rows, ARRAY_LEN(rows)};
     char text[META_VALUE_MAX + 2]; /* a truncated value is still too long for spec_new */
-    const char *value;
     if (p->key == NULL || !json_is_object(p->value))
         return decoder_error(d, p, "expected \"NAME\": {\"address\": ADDRESS, \"port\": NUMBER}");
     int rc = fields_decode(d, p, &table, &a);
     if (rc != 0)
         return rc;
     snprintf(text, sizeof(text), "%s %s", a.port.text, a.address.text);
-    rc = decoder_copy(d, text, &value);
-    if (rc != 0)
-        return rc;
-    return definition_add_meta(d, def, META_TAGGED, p->key, value);
+    definition_add_meta(d, def, META_TAGGED, p->key, decoder_copy(d, text));
+    return 0;
 }
 
 static int store_tagged_addresses(struct decoder *d, const struct field_value *v, void *def)
@@ -478,19 +454,18 @@ const struct field_table definition_service_fields = {"a service", service_rows,
 
 /* Records Consul's warning weight, by default 1, as metadata. It is omitted if both weights are 1. Without a passing
  * weight, it is recorded only if it is set and the mode is strict. */
-static int add_warning_weight(struct decoder *d, struct definition *def)
+static void add_warning_weight(struct decoder *d, struct definition *def)
 {
     const char *warning = def->warning_weight.text;
     if (!def->has_passing_weight) {
-        if (warning == NULL || d->is_lenient)
-            return 0;
-        return definition_add(d, def, ATTRIBUTE_META, META_WARNING_WEIGHT, warning);
+        if (warning != NULL && !d->is_lenient)
+            definition_add(d, def, ATTRIBUTE_META, META_WARNING_WEIGHT, warning);
+        return;
     }
     if (warning == NULL)
         warning = "1";
-    if (strcmp(def->first[ATTRIBUTE_WEIGHT]->value, "1") == 0 && strcmp(warning, "1") == 0)
-        return 0;
-    return definition_add(d, def, ATTRIBUTE_META, META_WARNING_WEIGHT, warning);
+    if (strcmp(def->first[ATTRIBUTE_WEIGHT]->value, "1") != 0 || strcmp(warning, "1") != 0)
+        definition_add(d, def, ATTRIBUTE_META, META_WARNING_WEIGHT, warning);
 }
 
 int definition_decode(struct decoder *d, const struct json_pos *p, struct definition *def)
@@ -501,5 +476,6 @@ int definition_decode(struct decoder *d, const struct json_pos *p, struct defini
     bool has_port = def->port.text != NULL && strcmp(def->port.text, "0") != 0;
     if (!has_port && def->default_port != NULL)
         def->port = (struct field_value){.pos = def->default_port->pos, .text = def->default_port->value};
-    return add_warning_weight(d, def);
+    add_warning_weight(d, def);
+    return 0;
 }

@@ -51,11 +51,11 @@ int definition_decode_check(struct decoder *d, const struct json_pos *p, struct 
  * it before definition_decode_check, which rejects such a check. */
 bool definition_skips_check(struct decoder *d, const struct json_pos *p);
 /* Appends an attribute value that has no position in the JSON source. The strings are not copied. */
-int definition_add(struct decoder *d, struct definition *def, enum attribute_id id, const char *key,
-                   const char *value) MUST_CHECK;
+void definition_add(struct decoder *d, struct definition *def, enum attribute_id id, const char *key,
+                    const char *value);
 /* Appends the metadata with the key `prefix` + `suffix`. Does nothing if `value`, which is not copied, is NULL. */
-int definition_add_meta(struct decoder *d, struct definition *def, const char *prefix, const char *suffix,
-                        const char *value) MUST_CHECK;
+void definition_add_meta(struct decoder *d, struct definition *def, const char *prefix, const char *suffix,
+                         const char *value);
 /* Appends a check, or replaces the one with the same CheckID. */
 int definition_put_check(struct decoder *d, struct definition *def, const struct definition_check *c) MUST_CHECK;
 /* Gives Consul's default CheckID to the checks that have none. */
@@ -64,8 +64,8 @@ int definition_name_checks(struct decoder *d, struct definition *def, const char
  * it is the default for `service_id`, which may be NULL. */
 int definition_describe_checks(struct decoder *d, struct definition *def, const char *service_id) MUST_CHECK;
 /* Allocates attribute lists in the decoder's arena, each large enough for all items of the definition. */
-int definition_lists(struct decoder *d, const struct definition *def, struct attribute_lists *out) MUST_CHECK;
+void definition_lists(struct decoder *d, const struct definition *def, struct attribute_lists *out);
 /* Builds the input for spec_new, without a lease. */
-int definition_input(struct decoder *d, const struct definition *def, struct spec_input *out) MUST_CHECK;
+void definition_input(struct decoder *d, const struct definition *def, struct spec_input *out);
 
 #endif

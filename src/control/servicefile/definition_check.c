@@ -161,9 +161,7 @@ static int store_command(struct decoder *d, const struct field_value *v, void *t
         return decoder_error(d, &v->pos, NO_COMMAND);
     if (!is_command(v->pos.value))
         return decoder_error(d, &v->pos, "expected a list of strings, such as [\"/usr/local/bin/check\", \"-q\"]");
-    int rc = d->add_command(d, v->pos.value, &script.text);
-    if (rc != 0)
-        return rc;
+    script.text = d->add_command(d, v->pos.value);
     return store_target(d, &script, target);
 }
 
@@ -309,8 +307,6 @@ static bool write_header(struct buf *out, const char *name, const json_t *values
 static int write_headers(struct decoder *d, const struct json_pos *p, struct buf *out)
 {
     const char **names = arena_alloc(&d->arena, json_object_size(p->value) * sizeof(*names));
-    if (names == NULL)
-        return decoder_nomem(d);
     const char *name;
     json_t *values;
     size_t n = 0;
@@ -372,12 +368,10 @@ static int write_options(struct decoder *d, const struct check_fields *c, size_t
 /* Copies a complete spec to the arena, unless it is too long. */
 static int copy_spec(struct decoder *d, const struct json_pos *p, struct buf *spec, const char **out)
 {
-    const char *text = buf_cstr(spec);
     if (spec->len >= CHECK_SPEC_TEXT_MAX)
         return json_pos_error(&d->text, p, ERR_LIMIT, "more than %d bytes", CHECK_SPEC_TEXT_MAX - 1);
-    if (spec->failed)
-        return decoder_nomem(d);
-    return decoder_copy(d, text, out);
+    *out = decoder_copy(d, buf_cstr(spec));
+    return 0;
 }
 
 /* Builds the check spec string in the arena. */

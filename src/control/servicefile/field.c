@@ -13,17 +13,9 @@
 
 #define NS_PER_MS 1000000
 
-int decoder_nomem(struct decoder *d)
+const char *decoder_copy(struct decoder *d, const char *text)
 {
-    return err_set_code(d->text.err, ERR_NOMEM);
-}
-
-int decoder_copy(struct decoder *d, const char *text, const char **out)
-{
-    *out = arena_copy(&d->arena, text, strlen(text));
-    if (*out == NULL)
-        return decoder_nomem(d);
-    return 0;
+    return arena_copy(&d->arena, text, strlen(text));
 }
 
 /* ── scalars ── */
@@ -36,8 +28,6 @@ static int parse_string(struct decoder *d, struct field_value *v)
     if (!d->is_backup || v->pos.at == NULL)
         return 0;
     char *bytes = arena_alloc(&d->arena, json_string_length(v->pos.value) + 1);
-    if (bytes == NULL)
-        return decoder_nomem(d);
     json_pos_bytes(&v->pos, bytes);
     v->text = bytes;
     return 0;
@@ -52,7 +42,8 @@ static int parse_number(struct decoder *d, struct field_value *v)
     if (!json_is_integer(v->pos.value))
         return decoder_error(d, &v->pos, "expected a whole number");
     snprintf(text, sizeof(text), "%" JSON_INTEGER_FORMAT, json_integer_value(v->pos.value));
-    return decoder_copy(d, text, &v->text);
+    v->text = decoder_copy(d, text);
+    return 0;
 }
 
 /* Accepts a string such as "1m30s", or in lenient mode a number of nanoseconds. Sets v->text to the canonical form. */
@@ -69,7 +60,8 @@ static int parse_duration(struct decoder *d, struct field_value *v)
         if (duration_parse_compound(v->text, &v->ms) != 0)
             return decoder_error(d, &v->pos, "invalid duration \"%.32s\" (examples: 500ms, 10s, 1m30s)", v->text);
     }
-    return decoder_copy(d, duration_format(v->ms, text), &v->text);
+    v->text = decoder_copy(d, duration_format(v->ms, text));
+    return 0;
 }
 
 /* Sets v->text to ATTRIBUTE_FLAG_SET for true, and to NULL for false. Any other value is an error. */

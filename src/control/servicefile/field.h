@@ -5,7 +5,7 @@
  * or {}, and accepts durations in nanoseconds. In both modes null means "not set", as does "" for a string or a
  * duration.
  *
- * Functions that return int return 0, or ERR_BADARG, ERR_LIMIT or ERR_NOMEM with a message in decoder.text.err. */
+ * Functions that return int return 0, or ERR_BADARG or ERR_LIMIT with a message in decoder.text.err. */
 #ifndef CONTROL_SERVICEFILE_FIELD_H
 #define CONTROL_SERVICEFILE_FIELD_H
 
@@ -23,7 +23,7 @@ struct decoder {
     bool (*skips_unknown)(struct decoder *d, const struct json_pos *p); /* exempts unknown keys; may be NULL */
     /* Stores the command of a script check, a list of strings, and returns the script's name, which lives at least as
      * long as the arena. If this is NULL, commands are rejected. */
-    int (*add_command)(struct decoder *d, const json_t *args, const char **name);
+    const char *(*add_command)(struct decoder *d, const json_t *args);
     void *command_arg;                      /* for add_command */
     const struct field *warned[FIELDS_MAX]; /* each ignored field is reported only once */
     size_t n_warned;
@@ -74,7 +74,7 @@ bool field_key_equals(const char *a, const char *b);
 int fields_decode(struct decoder *d, const struct json_pos *object, const struct field_table *table,
                   void *target) MUST_CHECK;
 /* Converts the JSON scalar at v->pos to v->text, which is NULL for a flag that is false. A duration also sets v->ms.
- * Returns 0, ERR_BADARG or ERR_NOMEM. */
+ * Returns 0 or ERR_BADARG. */
 int field_parse(struct decoder *d, enum field_type type, struct field_value *v) MUST_CHECK;
 /* Like json_pos_is_empty, but also true for an object whose members are all blank, such as an unset Go struct. */
 bool field_is_blank(const struct json_pos *p);
@@ -87,9 +87,7 @@ void field_warn_ignored(struct decoder *d, const struct field_value *v);
 
 /* Sets the decoder's error message, prefixed with the source position `place`, and returns ERR_BADARG. */
 #define decoder_error(d, place, ...) json_pos_error(&(d)->text, place, ERR_BADARG, __VA_ARGS__)
-/* Sets the decoder's error message, and returns ERR_NOMEM. */
-int decoder_nomem(struct decoder *d);
-/* Copies a string to the arena. */
-int decoder_copy(struct decoder *d, const char *text, const char **out) MUST_CHECK;
+/* Returns a copy of a string in the arena. */
+const char *decoder_copy(struct decoder *d, const char *text);
 
 #endif

@@ -12,6 +12,7 @@
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/host_port.h"
+#include "base/xalloc.h"
 #include "control/servicefile/backup.h"
 #include "control/servicefile/definition.h"
 #include "control/servicefile/items.h"
@@ -30,16 +31,14 @@ struct service_reader {
 /* ── commands ── */
 
 /* The decoder's add_command. Adds a copy of `args` to the file in d->command_arg. */
-static int add_command(struct decoder *d, const json_t *args, const char **name)
+static const char *add_command(struct decoder *d, const json_t *args)
 {
     struct service_file *file = d->command_arg;
     size_t n = json_array_size(args);
     size_t text_size = 0;
     for (size_t i = 0; i < n; i++)
         text_size += json_string_length(json_array_get(args, i)) + 1;
-    struct service_command *c = calloc(1, sizeof(*c) + (n + 1) * sizeof(*c->argv) + text_size);
-    if (c == NULL)
-        return decoder_nomem(d);
+    struct service_command *c = xcalloc(1, sizeof(*c) + (n + 1) * sizeof(*c->argv) + text_size);
     char *text = (char *)&c->argv[n + 1];
     for (size_t i = 0; i < n; i++) {
         c->argv[i] = strcpy(text, json_string_value(json_array_get(args, i)));
@@ -48,8 +47,7 @@ static int add_command(struct decoder *d, const json_t *args, const char **name)
     snprintf(c->name, sizeof(c->name), "args.%016" PRIx64, hash_bytes(c->argv[0], text_size, 0));
     c->next = file->commands;
     file->commands = c;
-    *name = c->name;
-    return 0;
+    return c->name;
 }
 
 const struct service_command *service_file_command(const struct service_file *f, const struct check_spec *check)
@@ -70,8 +68,6 @@ static int validate_at(struct service_reader *r, const struct spec_input *in, co
     struct instance_spec *spec;
     struct err cause;
     int rc = spec_new(in, r->options->limits, &spec, &cause);
-    if (rc == ERR_NOMEM)
-        return decoder_nomem(&r->decoder);
     if (rc != 0)
         return json_pos_error(&r->decoder.text, p, rc, "%s", cause.text);
     spec_unref(spec);
@@ -93,10 +89,8 @@ static int locate_error(struct service_reader *r, const struct definition *def, 
 {
     struct spec_input in = {.address = def->address.text, .port = "1", .lease_ms = lease_ms};
     struct attribute_lists lists;
-    int rc = definition_lists(&r->decoder, def, &lists);
-    if (rc != 0)
-        return rc;
-    rc = validate_at(r, &in, &def->address.pos);
+    definition_lists(&r->decoder, def, &lists);
+    int rc = validate_at(r, &in, &def->address.pos);
     if (rc != 0)
         return rc;
     in.port = def->port.text;
@@ -138,11 +132,9 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
         return decoder_error(d, p, "\"port\" is missing; expected a number from 0 to 65535");
     if (def->lease.ms > UINT32_MAX)
         return decoder_error(d, &def->lease.pos, "expected a duration up to 24h");
-    int rc = d->is_backup ? backup_fit_text(d, def) : 0;
-    if (rc == 0)
-        rc = definition_input(d, def, &in);
-    if (rc != 0)
-        return rc;
+    if (d->is_backup)
+        backup_fit_text(d, def);
+    definition_input(d, def, &in);
     if (r->options->states_ids && in.stated_id == NULL)
         in.stated_id = in.id;
     if (has_default_address && in.id == NULL && r->options->host_name != NULL)
@@ -151,9 +143,7 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
         in.author = r->options->author;
     if (r->options->allows_leases && def->lease.text != NULL)
         in.lease_ms = (uint32_t)def->lease.ms;
-    rc = spec_new(&in, r->options->limits, out, &cause);
-    if (rc == ERR_NOMEM)
-        return decoder_nomem(d);
+    int rc = spec_new(&in, r->options->limits, out, &cause);
     if (rc == 0)
         return 0;
     int located = locate_error(r, def, in.lease_ms);
@@ -183,10 +173,7 @@ static void warn_static(struct service_reader *r, const struct definition *def, 
  * success, this resets the decoder's arena, which invalidates `def`. */
 static int add_instance(struct service_reader *r, const struct json_pos *p, const char *service, struct definition *def)
 {
-    struct service_file_item *items = array_reserve(r->file->items, sizeof(*items), r->file->n, &r->cap, 16);
-    if (items == NULL)
-        return decoder_nomem(&r->decoder);
-    r->file->items = items;
+    r->file->items = array_reserve(r->file->items, sizeof(*r->file->items), r->file->n, &r->cap, 16);
     struct service_file_item *item = &r->file->items[r->file->n];
     int rc = build_spec(r, p, def, &item->spec);
     if (rc != 0)
@@ -197,7 +184,7 @@ static int add_instance(struct service_reader *r, const struct json_pos *p, cons
     memcpy(item->service, service, strlen(service) + 1);
     if (!r->options->allows_leases)
         warn_static(r, def, item->spec);
-    arena_reset(&r->decoder.arena, 0);
+    arena_reset(&r->decoder.arena);
     return 0;
 }
 
@@ -227,9 +214,7 @@ static int read_top_check(struct service_reader *r, const struct json_pos *p)
             return decoder_error(d, p, "\"id\" or \"name\" is missing");
     }
     c.service_id = json_string_value(service_id);
-    int rc = definition_add(d, &r->top, ATTRIBUTE_CHECK, NULL, c.spec);
-    if (rc != 0)
-        return rc;
+    definition_add(d, &r->top, ATTRIBUTE_CHECK, NULL, c.spec);
     r->top.last[ATTRIBUTE_CHECK]->check = c;
     r->top.last[ATTRIBUTE_CHECK]->pos = (struct json_pos){.value = p->value, .at = p->at};
     return 0;
@@ -277,25 +262,25 @@ static int take_top_checks(struct service_reader *r, struct definition *def, con
 }
 
 /* Adds a TCP check of the port if all checks were skipped, because a dead instance would otherwise be served. */
-static int replace_skipped_checks(struct decoder *d, struct definition *def)
+static void replace_skipped_checks(struct decoder *d, struct definition *def)
 {
     bool has_port = def->port.text != NULL && strcmp(def->port.text, "0") != 0;
     if (!def->has_skipped_check || def->first[ATTRIBUTE_CHECK] != NULL || !has_port || port_is_udp(def->port.text))
-        return 0;
-    return definition_add(d, def, ATTRIBUTE_CHECK, NULL, "tcp:// interval=10s mode=consul");
+        return;
+    definition_add(d, def, ATTRIBUTE_CHECK, NULL, "tcp:// interval=10s mode=consul");
 }
 
 /* Notes that the file has a service to which the checks of other files can refer. */
-static int keep_service_id(struct service_reader *r, const char *service_id)
+static void keep_service_id(struct service_reader *r, const char *service_id)
 {
     struct service_file_parts *parts = &r->file->parts;
     if (!r->options->keeps_parts)
-        return 0;
+        return;
     if (parts->service_ids == NULL)
-        parts->service_ids = json_object();
-    if (json_object_set_new(parts->service_ids, service_id, json_null()) != 0)
-        return decoder_nomem(&r->decoder);
-    return 0;
+        parts->service_ids = xcheck(json_object());
+    /* An ID in a backup need not be UTF-8. */
+    if (json_object_set_new_nocheck(parts->service_ids, service_id, json_null()) != 0)
+        exit_out_of_memory();
 }
 
 /* Keeps the top-level checks that no service has taken. They are validated now, so that an error counts against their
@@ -311,9 +296,7 @@ static int keep_loose_checks(struct service_reader *r)
             rc = validate_at(r, &in, &item->pos);
         if (rc != 0)
             return rc;
-        struct loose_check *c = malloc(sizeof(*c));
-        if (c == NULL)
-            return decoder_nomem(&r->decoder);
+        struct loose_check *c = xmalloc(sizeof(*c));
         *c = (struct loose_check){.value = json_incref(item->pos.value),
                                   .service_id = item->check.service_id,
                                   .line = json_pos_line(&r->decoder.text, &item->pos)};
@@ -352,25 +335,19 @@ static int add_consul_ids(struct service_reader *r, struct definition *def)
     bool needs_derived_id = id != NULL && instance_id_check(service_id, NULL) != 0;
     if (needs_derived_id) {
         char label[INSTANCE_ID_MAX + 1];
-        int rc = decoder_copy(d, instance_id_derive(service_id, label), &id->value);
-        if (rc != 0)
-            return rc;
+        id->value = decoder_copy(d, instance_id_derive(service_id, label));
     }
-    int rc = keep_service_id(r, service_id);
-    if (rc == 0)
-        rc = take_top_checks(r, def, service_id);
-    if (rc == 0)
-        rc = replace_skipped_checks(d, def);
+    keep_service_id(r, service_id);
+    int rc = take_top_checks(r, def, service_id);
     if (rc != 0)
         return rc;
+    replace_skipped_checks(d, def);
     if (!needs_derived_id && !has_consul_ttl_check(def))
         return definition_describe_checks(d, def, NULL);
     rc = definition_name_checks(d, def, service_id);
     if (rc != 0)
         return rc;
-    rc = definition_add_meta(d, def, META_ID, "", service_id);
-    if (rc != 0)
-        return rc;
+    definition_add_meta(d, def, META_ID, "", service_id);
     return definition_describe_checks(d, def, service_id);
 }
 
@@ -433,9 +410,7 @@ static int decode_endpoint(struct decoder *d, const struct json_pos *p, struct d
     struct host_port parts;
     if (!host_port_split(text, NULL, &parts) || parts.host[0] == '\0' || parts.port == NULL)
         return decoder_error(d, p, "invalid instance \"%.64s\": expected ADDRESS:PORT or [IPv6]:PORT", text);
-    def->address = (struct field_value){.pos = *p, .text = arena_copy(&d->arena, parts.host, strlen(parts.host))};
-    if (def->address.text == NULL)
-        return decoder_nomem(d);
+    def->address = (struct field_value){.pos = *p, .text = decoder_copy(d, parts.host)};
     def->port = (struct field_value){.pos = *p, .text = parts.port};
     return 0;
 }
@@ -454,9 +429,8 @@ static int read_listed_instance(struct service_reader *r, const struct json_pos 
         return rc;
     if (def.name.text != NULL)
         return decoder_error(d, &def.name.pos, "the enclosing key already sets the service name; remove this key");
-    rc = replace_skipped_checks(d, &def);
-    if (rc == 0)
-        rc = definition_describe_checks(d, &def, NULL);
+    replace_skipped_checks(d, &def);
+    rc = definition_describe_checks(d, &def, NULL);
     if (rc != 0)
         return rc;
     return add_instance(r, p, service, &def);
@@ -557,8 +531,8 @@ static int read_settings(struct decoder *d, const struct field_value *v, void *r
         json_pos_warn(&d->text, &v->pos, "ignored; only `rollcall restore` restores shared settings");
         return 0;
     }
-    r->file->settings = strdup(v->text);
-    return r->file->settings != NULL ? 0 : decoder_nomem(d);
+    r->file->settings = xstrdup(v->text);
+    return 0;
 }
 
 static const struct field backup_rows[] = {
@@ -677,7 +651,7 @@ static int read_backup(struct service_reader *r, const char *instances, size_t l
     buf_append(&head, whole.text, (size_t)(instances - whole.text));
     buf_puts(&head, BACKUP_END);
     source->text = buf_cstr(&head);
-    int rc = head.failed ? decoder_nomem(&r->decoder) : read_document(r, head.len);
+    int rc = read_document(r, head.len);
     buf_fini(&head);
     r->top = (struct definition){.n_items = 0}; /* Its checks were freed with the head. */
 
@@ -697,20 +671,15 @@ static int read_backup(struct service_reader *r, const char *instances, size_t l
 }
 
 /* Completes the file's parts. Only Consul's definitions can receive checks, so other files need no copy of the text. */
-static int keep_text(struct service_reader *r, size_t len)
+static void keep_text(struct service_reader *r, size_t len)
 {
     struct service_file_parts *parts = &r->file->parts;
     parts->has_commands = r->file->commands != NULL;
-    parts->label = strdup(r->options->label);
-    if (parts->label == NULL)
-        return decoder_nomem(&r->decoder);
+    parts->label = xstrdup(r->options->label);
     if (parts->service_ids == NULL)
-        return 0;
+        return;
     parts->len = len;
-    parts->text = strndup(r->decoder.text.text, len);
-    if (parts->text == NULL)
-        return decoder_nomem(&r->decoder);
-    return 0;
+    parts->text = xstrndup(r->decoder.text.text, len);
 }
 
 /* Returns 0 after a warning, or ERR_BADARG. Consul's directory usually has consul.hcl, without any service. */
@@ -751,7 +720,7 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
     if (rc == 0)
         rc = items_reject_duplicates(&r.decoder, o, out);
     if (rc == 0 && o->keeps_parts)
-        rc = keep_text(&r, len);
+        keep_text(&r, len);
     if (rc != 0)
         service_file_fini(out);
     arena_fini(&r.decoder.arena);

@@ -124,9 +124,9 @@ struct service_file {
 };
 
 /* Parses a whole file; release `out` with service_file_fini. Appends one line per warning to `warnings` unless it is
- * NULL, once per ignored key. Duplicate instances are errors. Returns 0, ERR_NOMEM, or ERR_BADARG or ERR_LIMIT with a
- * message such as "LABEL:LINE: services[1].port: ...". A missing address without a default is reported likewise, as
- * ERR_NOTFOUND. On error, `out` is empty. */
+ * NULL, once per ignored key. Duplicate instances are errors. Returns 0, jansson's ERR_NOMEM, or ERR_BADARG or
+ * ERR_LIMIT with a message such as "LABEL:LINE: services[1].port: ...". A missing address without a default is reported
+ * likewise, as ERR_NOTFOUND. On error, `out` is empty. */
 int service_file_parse(const char *text, size_t len, const struct service_file_options *o, struct service_file *out,
                        struct buf *warnings, struct err *e) MUST_CHECK;
 void service_file_fini(struct service_file *f);

@@ -39,8 +39,6 @@ int items_reject_duplicates(struct decoder *d, const struct service_file_options
 {
     size_t n = file->n;
     struct service_file_item **sorted = arena_zalloc(&d->arena, (n + 1) * sizeof(struct service_file_item *));
-    if (sorted == NULL)
-        return decoder_nomem(d);
     for (size_t i = 0; i < n; i++)
         sorted[i] = &file->items[i];
     qsort(sorted, n, sizeof(struct service_file_item *), compare_pointers);

@@ -5,8 +5,8 @@
 #include "control/servicefile/field.h"
 #include "control/servicefile/file.h"
 
-/* Returns ERR_BADARG if the file defines an instance twice, unless the repetition can be skipped, or ERR_NOMEM. The
- * order of the items does not change. */
+/* Returns ERR_BADARG if the file defines an instance twice, unless the repetition can be skipped. The order of the
+ * items does not change. */
 int items_reject_duplicates(struct decoder *d, const struct service_file_options *o,
                             struct service_file *file) MUST_CHECK;
 

@@ -61,7 +61,7 @@ static const char *skip_value(const char *at)
 static int syntax_error(const struct json_source *t, const json_error_t *j)
 {
     if (j->text[0] == '\0' || json_error_code(j) == json_error_out_of_memory)
-        return err_set_code(t->err, ERR_NOMEM);
+        return err_set(t->err, ERR_NOMEM, "%s: %s", t->label, err_string(ERR_NOMEM));
     int line = (int)t->lines_before + MAX(j->line, 1);
     if (json_error_code(j) == json_error_duplicate_key)
         return err_set(t->err, ERR_BADARG, "%s:%d: %s", t->label, line, j->text);

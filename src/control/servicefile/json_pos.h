@@ -36,8 +36,8 @@ struct json_pos {
 };
 
 /* Parses the source and sets `out` to its root. The caller first sets label, text, warnings and err, and after success
- * calls json_source_fini. Returns 0, ERR_NOMEM, or ERR_BADARG for invalid JSON, a duplicate key or a non-object
- * root. */
+ * calls json_source_fini. Returns 0, jansson's ERR_NOMEM, or ERR_BADARG for invalid JSON, a duplicate key or a
+ * non-object root. */
 int json_source_parse(struct json_source *t, size_t len, struct json_pos *out) MUST_CHECK;
 void json_source_fini(struct json_source *t);
 

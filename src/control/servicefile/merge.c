@@ -1,6 +1,8 @@
 /* A file that receives checks is parsed again with them, so they follow the same rules as its own top-level checks. */
 #include "control/servicefile/merge.h"
 
+#include "base/xalloc.h"
+
 static bool has_service(const struct service_file *f, const char *service_id)
 {
     return json_object_get(f->parts.service_ids, service_id) != NULL;
@@ -14,16 +16,14 @@ bool service_file_has_check_for(const struct service_file *from, const struct se
     return false;
 }
 
-/* Returns a new JSON array of the checks that `files` have for the services of `to`, or NULL if memory ran out. */
+/* Returns a new JSON array of the checks that `files` have for the services of `to`. */
 static json_t *collect_checks(struct service_file *const *files, size_t n, const struct service_file *to)
 {
-    json_t *checks = json_array();
-    for (size_t i = 0; checks != NULL && i < n; i++)
+    json_t *checks = xcheck(json_array());
+    for (size_t i = 0; i < n; i++)
         for (const struct loose_check *c = files[i]->parts.loose_checks; c != NULL; c = c->next)
-            if (has_service(to, c->service_id) && json_array_append(checks, c->value) != 0) {
-                json_decref(checks);
-                return NULL;
-            }
+            if (has_service(to, c->service_id) && json_array_append(checks, c->value) != 0)
+                exit_out_of_memory();
     return checks;
 }
 
@@ -47,18 +47,15 @@ static int parse_again(struct service_file *f, json_t *checks, const struct serv
     return 0;
 }
 
-static int merge_into(struct service_file *f, json_t *checks, const struct service_file_options *o,
-                      const struct merge_sink *sink)
+static void merge_into(struct service_file *f, json_t *checks, const struct service_file_options *o,
+                       const struct merge_sink *sink)
 {
     struct err e;
     bool stays_without = json_array_size(checks) == 0 && f->parts.outside_checks == NULL;
     if (stays_without || json_equal(checks, f->parts.outside_checks))
-        return 0;
+        return;
     int rc = parse_again(f, checks, o, &e);
-    if (rc == ERR_NOMEM)
-        return rc;
     sink->changed(sink->arg, f, rc == 0 ? NULL : &e);
-    return 0;
 }
 
 static void warn_of_orphans(struct service_file *const *files, size_t n, struct service_file *f, struct buf *warnings)
@@ -74,20 +71,15 @@ static void warn_of_orphans(struct service_file *const *files, size_t n, struct 
     }
 }
 
-int service_files_merge(struct service_file *const *files, size_t n, const struct service_file_options *o,
-                        const struct merge_sink *sink)
+void service_files_merge(struct service_file *const *files, size_t n, const struct service_file_options *o,
+                         const struct merge_sink *sink)
 {
     for (size_t i = 0; i < n; i++) {
         warn_of_orphans(files, n, files[i], sink->warnings);
         if (files[i]->parts.service_ids == NULL)
             continue;
         json_t *checks = collect_checks(files, n, files[i]);
-        if (checks == NULL)
-            return ERR_NOMEM;
-        int rc = merge_into(files[i], checks, o, sink);
+        merge_into(files[i], checks, o, sink);
         json_decref(checks);
-        if (rc != 0)
-            return rc;
     }
-    return 0;
 }

@@ -14,9 +14,9 @@ struct merge_sink {
 };
 
 /* Updates the items and commands of `files`, which are the last valid contents of a whole directory in name order. Call
- * it after any change, with the options that parsed them; the label is not used. Returns 0 or ERR_NOMEM. */
-int service_files_merge(struct service_file *const *files, size_t n, const struct service_file_options *o,
-                        const struct merge_sink *sink) MUST_CHECK;
+ * it after any change, with the options that parsed them; the label is not used. */
+void service_files_merge(struct service_file *const *files, size_t n, const struct service_file_options *o,
+                         const struct merge_sink *sink);
 /* Returns whether `from` has a check for a service of `to`. */
 bool service_file_has_check_for(const struct service_file *from, const struct service_file *to);
 

@@ -5,11 +5,13 @@
  * ones. If that takes several steps, it starts with the additions, so that a service is not empty in between.
  *
  * The applied list records only what succeeded. An instance that fails, because its name conflicts with a static name
- * or a tag or because memory runs out, is therefore retried by the next call. */
+ * or a tag, is therefore retried by the next call. */
 #include "control/servicefile/reconcile.h"
 
 #include <stdlib.h>
 #include <string.h>
+
+#include "base/xalloc.h"
 
 struct static_file {
     char *name;                  /* file name; owned */
@@ -38,19 +40,15 @@ struct static_set {
     struct static_row *rows; /* the applied instances; owned, sorted by service and ID */
     size_t n_rows;
     /* From static_set_plan to static_set_finish. The planned rows are sorted too, and borrow their specs. */
-    struct static_row *planned, *merged;
+    struct static_row *planned;
     struct static_row **changed; /* n_changed rows that differ: n_obsolete applied ones, then planned ones */
     size_t n_planned, n_changed, n_obsolete, at;
     enum static_pass pass;
-    int rc;
 };
 
-int static_set_new(struct static_set **out)
+struct static_set *static_set_new(void)
 {
-    *out = calloc(1, sizeof(**out));
-    if (*out == NULL)
-        return ERR_NOMEM;
-    return 0;
+    return xcalloc(1, sizeof(struct static_set));
 }
 
 static void file_free(struct static_file *f)
@@ -70,9 +68,8 @@ static void rows_free(struct static_row *rows, size_t n)
 static void drop_plan(struct static_set *p)
 {
     free(p->planned);
-    free(p->merged);
     free(p->changed);
-    p->planned = p->merged = NULL;
+    p->planned = NULL;
     p->changed = NULL;
 }
 
@@ -112,28 +109,19 @@ static struct static_file *file_find(const struct static_set *p, const char *nam
     return p->files[i];
 }
 
-/* Returns the named file's entry, which is inserted in name order if it is new, or NULL if out of memory. */
+/* Returns the named file's entry, which is inserted in name order if it is new. */
 static struct static_file *file_find_or_create(struct static_set *p, const char *name)
 {
     struct static_file *f = file_find(p, name);
     if (f != NULL)
         return f;
-    struct static_file **files = realloc(p->files, (p->n_files + 1) * sizeof(struct static_file *));
-    if (files == NULL)
-        return NULL;
-    p->files = files;
-    f = calloc(1, sizeof(*f));
-    char *copy = strdup(name);
-    if (f == NULL || copy == NULL) {
-        free(f);
-        free(copy);
-        return NULL;
-    }
-    f->name = copy;
+    f = xcalloc(1, sizeof(*f));
+    f->name = xstrdup(name);
     f->is_deleted = true; /* counts as absent until the caller records contents or an error */
     size_t i = file_at(p, name);
-    memmove(&files[i + 1], &files[i], (p->n_files - i) * sizeof(struct static_file *));
-    files[i] = f;
+    p->files = xreallocarray(p->files, p->n_files + 1, sizeof(struct static_file *));
+    memmove(&p->files[i + 1], &p->files[i], (p->n_files - i) * sizeof(struct static_file *));
+    p->files[i] = f;
     p->n_files++;
     return f;
 }
@@ -146,31 +134,24 @@ bool static_set_is_unchanged(const struct static_set *p, const char *name, uint6
     return f->hash == hash;
 }
 
-int static_set_put(struct static_set *p, const char *name, uint64_t hash, struct service_file *content, bool *is_new)
+bool static_set_put(struct static_set *p, const char *name, uint64_t hash, struct service_file *content)
 {
     struct static_file *f = file_find_or_create(p, name);
-    if (f == NULL) {
-        service_file_fini(content);
-        return ERR_NOMEM;
-    }
-    *is_new = f->is_deleted;
+    bool is_new = f->is_deleted;
     service_file_fini(&f->content);
     f->content = *content;
     *content = (struct service_file){.n = 0};
     f->hash = hash;
     f->is_bad = f->is_deleted = false;
-    return 0;
+    return is_new;
 }
 
-int static_set_invalidate(struct static_set *p, const char *name, uint64_t hash)
+void static_set_invalidate(struct static_set *p, const char *name, uint64_t hash)
 {
     struct static_file *f = file_find_or_create(p, name);
-    if (f == NULL)
-        return ERR_NOMEM;
     f->hash = hash;
     f->is_bad = true;
     f->is_deleted = false;
-    return 0;
 }
 
 static size_t count_defined(const struct static_file *f)
@@ -209,19 +190,16 @@ void static_set_prune(struct static_set *p, bool (*exists)(void *arg, const char
     }
 }
 
-int static_set_merge(struct static_set *p, const struct service_file_options *o, const struct merge_sink *sink)
+void static_set_merge(struct static_set *p, const struct service_file_options *o, const struct merge_sink *sink)
 {
-    struct service_file **contents = calloc(p->n_files + 1, sizeof(struct service_file *));
-    if (contents == NULL)
-        return ERR_NOMEM;
+    struct service_file **contents = xcalloc(p->n_files, sizeof(struct service_file *));
     for (size_t i = 0; i < p->n_files; i++)
         contents[i] = &p->files[i]->content;
-    int rc = service_files_merge(contents, p->n_files, o, sink);
+    service_files_merge(contents, p->n_files, o, sink);
     free(contents);
-    return rc;
 }
 
-/* Frees the entries of deleted files, which no row references after a successful plan. */
+/* Frees the entries of deleted files, which no row references after a plan has been applied. */
 static void free_deleted_files(struct static_set *p)
 {
     size_t n = 0;
@@ -268,15 +246,13 @@ static void report_duplicate(const struct static_row *first, const struct static
     sink->report(sink->arg, e.text);
 }
 
-/* Builds the sorted list of all defined instances, reporting and dropping duplicates. The rows borrow their specs. */
-static int collect(struct static_set *p, const struct static_sink *sink, struct static_row **out, size_t *n_out)
+/* Sets p->planned to all defined instances, reporting and dropping duplicates. */
+static void collect(struct static_set *p, const struct static_sink *sink)
 {
     size_t total = 0, n = 0;
     for (size_t i = 0; i < p->n_files; i++)
         total += count_defined(p->files[i]);
-    struct static_row *rows = calloc(total + 1, sizeof(*rows));
-    if (rows == NULL)
-        return ERR_NOMEM;
+    struct static_row *rows = xcalloc(total, sizeof(*rows));
     for (size_t i = 0; i < p->n_files; i++) {
         struct static_file *file = p->files[i];
         file->n_rejected = 0;
@@ -293,9 +269,8 @@ static int collect(struct static_set *p, const struct static_sink *sink, struct 
             rows[n_kept++] = rows[i];
         }
     }
-    *out = rows;
-    *n_out = n_kept;
-    return 0;
+    p->planned = rows;
+    p->n_planned = n_kept;
 }
 
 /* ── applying differences ── */
@@ -338,22 +313,13 @@ static size_t match_rows(struct static_set *p)
     return n_removed + p->n_changed - p->n_obsolete;
 }
 
-int static_set_plan(struct static_set *p, const struct static_sink *sink)
+void static_set_plan(struct static_set *p, const struct static_sink *sink)
 {
-    int rc = collect(p, sink, &p->planned, &p->n_planned);
-    if (rc != 0)
-        return rc;
-    p->merged = calloc(p->n_planned + p->n_rows + 1, sizeof(*p->merged));
-    p->changed = calloc(p->n_planned + p->n_rows + 1, sizeof(struct static_row *));
-    if (p->merged == NULL || p->changed == NULL) {
-        drop_plan(p);
-        return ERR_NOMEM;
-    }
+    collect(p, sink);
+    p->changed = xcalloc(p->n_planned + p->n_rows, sizeof(struct static_row *));
     size_t n_changes = match_rows(p);
     p->pass = n_changes > STATIC_STEP_MAX ? PASS_EARLY_ADD : PASS_REMOVE;
     p->at = 0;
-    p->rc = 0;
-    return 0;
 }
 
 /* Returns whether an applied instance belongs to a deleted file, and another file has failed to replace it. */
@@ -370,8 +336,8 @@ static bool remove_row(struct static_set *p, struct static_row *old, const struc
         return false;
     if (p->pass == PASS_ORPHANS && !is_orphan(old))
         return false;
-    p->rc = sink->remove(sink->arg, old->item.service, old->item.spec->id);
-    old->is_done = p->rc == 0;
+    sink->remove(sink->arg, old->item.service, old->item.spec->id);
+    old->is_done = true;
     return true;
 }
 
@@ -383,9 +349,7 @@ static bool add_row(struct static_set *p, struct static_row *row, const struct s
         return false;
     int rc = sink->add(sink->arg, &row->item, row->file->name, &cause);
     row->is_done = rc == 0;
-    if (rc == ERR_NOMEM) {
-        p->rc = rc;
-    } else if (rc != 0 && p->pass == PASS_RETRY) {
+    if (rc != 0 && p->pass == PASS_RETRY) {
         row->file->n_rejected++;
         err_set(&e, rc, "%.80s:%u: %s", row->file->name, row->item.line, cause.text);
         sink->report(sink->arg, e.text);
@@ -412,7 +376,7 @@ static bool advance(struct static_set *p, const struct static_sink *sink)
 bool static_set_step(struct static_set *p, const struct static_sink *sink)
 {
     unsigned n_calls = 0;
-    while (p->pass != PASS_END && p->rc == 0) {
+    while (p->pass != PASS_END) {
         if (n_calls > STATIC_STEP_MAX)
             return true;
         bool has_called_sink = advance(p, sink);
@@ -432,8 +396,8 @@ static int compare_at(const struct static_set *p, size_t i, size_t k)
     return service_file_compare(&p->rows[i].item, &p->planned[k].item);
 }
 
-/* Builds the new applied list: the new rows that succeeded, and the old rows whose removal or replacement failed.
- * Returns its length. */
+/* Builds the new applied list: the new rows that succeeded, and the old rows whose replacement failed. Returns its
+ * length. */
 static size_t merge(const struct static_set *p, struct static_row *out)
 {
     size_t n = 0, i = 0, k = 0;
@@ -458,15 +422,13 @@ static size_t merge(const struct static_set *p, struct static_row *out)
     return n;
 }
 
-int static_set_finish(struct static_set *p)
+void static_set_finish(struct static_set *p)
 {
-    size_t n = merge(p, p->merged);
+    struct static_row *rows = xcalloc(p->n_planned + p->n_rows, sizeof(*rows));
+    size_t n = merge(p, rows);
     rows_free(p->rows, p->n_rows);
-    p->rows = p->merged;
+    p->rows = rows;
     p->n_rows = n;
-    p->merged = NULL;
     drop_plan(p);
-    if (p->rc == 0)
-        free_deleted_files(p);
-    return p->rc;
+    free_deleted_files(p);
 }

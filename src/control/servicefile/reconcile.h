@@ -22,10 +22,9 @@ struct static_set;
 /* Callbacks through which static_set_step changes the registry. */
 struct static_sink {
     void *arg;
-    /* Adds or replaces an instance. After ERR_BADARG or ERR_LIMIT (with a message in `e`), each later plan retries the
-     * instance. ERR_NOMEM aborts the current plan. */
+    /* Adds or replaces an instance. After an error, with a message in `e`, each later plan retries the instance. */
     int (*add)(void *arg, const struct service_file_item *item, const char *file, struct err *e);
-    int (*remove)(void *arg, const char *service, const char *id); /* returns 0 or ERR_NOMEM */
+    void (*remove)(void *arg, const char *service, const char *id);
     /* Reports an instance that could not be applied, as "web.json:7: ...". */
     void (*report)(void *arg, const char *text);
 };
@@ -35,17 +34,15 @@ struct static_counts {
     uint64_t instances;        /* static instances in the registry */
 };
 
-/* Creates an empty set. Returns 0 or ERR_NOMEM. */
-int static_set_new(struct static_set **out) MUST_CHECK;
+struct static_set *static_set_new(void);
 void static_set_free(struct static_set *p); /* accepts NULL */
 
 /* Returns true if the file had the same content hash when it was last read, whether or not it was valid. */
 bool static_set_is_unchanged(const struct static_set *p, const char *name, uint64_t hash);
-/* Sets a file's contents, taking ownership even on error. Sets *is_new for an unknown file. Returns 0 or ERR_NOMEM. */
-int static_set_put(struct static_set *p, const char *name, uint64_t hash, struct service_file *content,
-                   bool *is_new) MUST_CHECK;
-/* Marks a file as unreadable or invalid, and keeps its last valid contents. Returns 0 or ERR_NOMEM. */
-int static_set_invalidate(struct static_set *p, const char *name, uint64_t hash) MUST_CHECK;
+/* Sets a file's contents, and takes ownership of them. Returns whether the file is new. */
+bool static_set_put(struct static_set *p, const char *name, uint64_t hash, struct service_file *content);
+/* Marks a file as unreadable or invalid, and keeps its last valid contents. */
+void static_set_invalidate(struct static_set *p, const char *name, uint64_t hash);
 /* Returns the number of instances in the file's last valid contents. */
 size_t static_set_n_defined(const struct static_set *p, const char *name);
 /* Returns whether the file's last valid contents have an instance, or a check for another file. */
@@ -53,21 +50,17 @@ bool static_set_has_effect(const struct static_set *p, const char *name);
 /* Removes each file for which `exists` returns false, and reports it to `removed`. */
 void static_set_prune(struct static_set *p, bool (*exists)(void *arg, const char *name),
                       void (*removed)(void *arg, const char *name), void *arg);
-/* Calls service_files_merge with all files. Returns 0 or ERR_NOMEM. */
-int static_set_merge(struct static_set *p, const struct service_file_options *o,
-                     const struct merge_sink *sink) MUST_CHECK;
+/* Calls service_files_merge with all files. */
+void static_set_merge(struct static_set *p, const struct service_file_options *o, const struct merge_sink *sink);
 
 /* Compares the files with the applied instances, and plans the changes. It uses `sink` only to report duplicate
- * instances. Returns 0 or ERR_NOMEM. After 0, the set accepts only static_set_step, static_set_finish and
- * static_set_free. */
-int static_set_plan(struct static_set *p, const struct static_sink *sink) MUST_CHECK;
+ * instances. The set then accepts only static_set_step, static_set_finish and static_set_free. */
+void static_set_plan(struct static_set *p, const struct static_sink *sink);
 /* Applies the next part of the plan through `sink`: removals, then additions and changes, then one retry of rejected
- * instances. A large plan first tries the additions. Returns true if more remains, and false at the end or after
- * ERR_NOMEM. */
+ * instances. A large plan first tries the additions. Returns true if more remains. */
 bool static_set_step(struct static_set *p, const struct static_sink *sink);
-/* Records which instances the steps have applied, and frees the plan. Returns 0, or ERR_NOMEM if a step ran out of
- * memory; the applied changes then remain, and the caller should plan again. */
-int static_set_finish(struct static_set *p) MUST_CHECK;
+/* After the last step, records which instances have been applied, and frees the plan. */
+void static_set_finish(struct static_set *p);
 void static_set_counts(const struct static_set *p, struct static_counts *out);
 
 #endif

@@ -1,9 +1,9 @@
 /* A store without persistence, for --dev and tests. Each operation only queues its completion in a ring buffer until
- * the next poll, so callers see the same asynchronous behaviour as with a disk. If the ring cannot grow, the operation
- * is rejected. */
+ * the next poll, so callers see the same asynchronous behaviour as with a disk. */
 #include <stdlib.h>
 
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "model/registry/store.h"
 
 #define RING_MIN 64
@@ -29,9 +29,7 @@ static void memory_close(struct store *store)
 
 static int memory_open(const char *path, void (*wake)(void *), void *wake_arg, struct store **out, struct err *e)
 {
-    struct memory_store *s = calloc(1, sizeof(*s));
-    if (s == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct memory_store *s = xcalloc(1, sizeof(*s));
     s->base.vtable = &store_memory;
     s->wake = wake;
     s->wake_arg = wake_arg;
@@ -52,30 +50,24 @@ static int memory_load(struct store *s, store_record_fn *each, void *arg, struct
 }
 
 /* Doubles the ring, and moves its completions to the front. */
-static int grow(struct memory_store *s)
+static void grow(struct memory_store *s)
 {
     size_t cap = MAX(2 * s->cap, RING_MIN);
-    struct store_update *ring = malloc(cap * sizeof(*ring));
-    if (ring == NULL)
-        return ERR_NOMEM;
+    struct store_update *ring = xmalloc(cap * sizeof(*ring));
     for (size_t i = 0; i < s->n; i++)
         ring[i] = s->ring[(s->first + i) & (s->cap - 1)];
     free(s->ring);
     s->ring = ring;
     s->cap = cap;
     s->first = 0;
-    return 0;
 }
 
-/* Stores nothing, and queues the operation's success for the next poll. Returns 0 or ERR_NOMEM. */
+/* Stores nothing, and queues the operation's success for the next poll. */
 static int memory_submit(struct store *store, const struct store_op *op)
 {
     struct memory_store *s = (struct memory_store *)store;
-    if (s->n == s->cap) {
-        int rc = grow(s);
-        if (rc != 0)
-            return rc;
-    }
+    if (s->n == s->cap)
+        grow(s);
     s->ring[(s->first + s->n) & (s->cap - 1)] = (struct store_update){.kind = UPDATE_DONE, .ticket = op->ticket};
     s->n++;
     if (s->n == 1 && s->wake != NULL)

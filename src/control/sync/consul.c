@@ -8,6 +8,7 @@
 #include "base/hash.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "control/sync/import_private.h"
 
 #define ENTRIES_MAX     100000 /* Limits the nodes, and also the instances. */
@@ -25,17 +26,13 @@ struct consul_source {
     json_t *unreadable, *next_unreadable;
 };
 
-int consul_source_new(const struct import_sink *sink, const struct publisher *publisher, uint64_t seed,
-                      struct consul_source **out)
+struct consul_source *consul_source_new(const struct import_sink *sink, const struct publisher *publisher,
+                                        uint64_t seed)
 {
-    struct consul_source *s = calloc(1, sizeof(*s));
-    if (s == NULL || import_new(&(struct import_options){.seed = seed}, sink, NULL, &s->range.import) != 0) {
-        free(s);
-        return ERR_NOMEM;
-    }
+    struct consul_source *s = xcalloc(1, sizeof(*s));
+    s->range.import = import_new(&(struct import_options){.seed = seed}, sink, NULL);
     s->publisher = publisher;
-    *out = s;
-    return 0;
+    return s;
 }
 
 void consul_source_free(struct consul_source *s)
@@ -103,18 +100,15 @@ static size_t object_len(const char *text, size_t len)
     return 0;
 }
 
-static int put_services(struct consul_source *s, struct consul_entry *entry, int64_t revision)
+static void put_services(struct consul_source *s, struct consul_entry *entry, int64_t revision)
 {
     size_t i;
     json_array_foreach (json_object_get(entry->node, "Services"), i, entry->service) {
         char key[IMPORT_KEY_MAX + 2]; /* A truncated key is still too long, so it is reported. */
         snprintf(key, sizeof(key), "%s/%s", consul_string(entry->node, "Node"), consul_string(entry->service, "ID"));
         const struct etcd_kv kv = {.key = key, .key_len = strlen(key), .mod_revision = revision};
-        int rc = import_put(&s->range, &kv, consul_read, entry);
-        if (rc != 0)
-            return rc;
+        import_put(&s->range, &kv, consul_read, entry);
     }
-    return 0;
 }
 
 /* Turns each NUL into U+FFFD. Jansson rejects a NUL in a key, and one in a value would cut it short, so that an ID
@@ -128,7 +122,7 @@ static void replace_nuls(char *text)
 }
 
 /* Parses the JSON value at the start of `text`. Consul writes a large number in a proxy's settings without an exponent,
- * so all numbers are read as reals. Returns 0, ERR_FORMAT or ERR_NOMEM. */
+ * so all numbers are read as reals. Returns 0, ERR_FORMAT or jansson's ERR_NOMEM. */
 static int parse(const char *text, json_t **out)
 {
     json_error_t error = {.text = ""};
@@ -140,7 +134,7 @@ static int parse(const char *text, json_t **out)
 }
 
 /* Records the name of a node that cannot be parsed. Consul writes it before anything that a service has supplied.
- * Returns 0, ERR_NOMEM, or ERR_FORMAT if there is no name. */
+ * Returns 0, an error of parse, or ERR_FORMAT if there is no name. */
 static int note_unreadable(struct consul_source *s, const char *text)
 {
     static const char member[] = "\"Node\":";
@@ -153,44 +147,42 @@ static int note_unreadable(struct consul_source *s, const char *text)
         return rc;
     const char *name = json_string_value(value);
     if (s->next_unreadable == NULL)
-        s->next_unreadable = json_object();
+        s->next_unreadable = xcheck(json_object());
     if (name == NULL)
         rc = ERR_FORMAT;
-    else if (json_object_set_new(s->next_unreadable, name, json_null()) != 0)
-        rc = ERR_NOMEM;
+    else if (json_object_set_new_nocheck(s->next_unreadable, name, json_null()) != 0)
+        exit_out_of_memory();
     else if (json_object_get(s->unreadable, name) == NULL)
         import_report(s->range.import, name, "the node is not valid JSON, or is nested too deeply");
     json_decref(value);
     return rc;
 }
 
-/* Passes the services of a node to the importer. Returns 0 or ERR_NOMEM. */
-static int put_node(struct consul_source *s, json_t *node, int64_t revision)
+/* Passes the services of a node to the importer. */
+static void put_node(struct consul_source *s, json_t *node, int64_t revision)
 {
     if (consul_string(node, "PeerName")[0] != '\0') /* A peer's services have other DNS names. */
-        return 0;
-    struct consul_entry entry = {
-        .publisher = s->publisher, .node = node, .worst_checks = json_object(), .udp_checks = json_object()};
-    int rc = consul_index_checks(&entry);
-    if (rc == 0)
-        rc = put_services(s, &entry, revision);
+        return;
+    struct consul_entry entry = {.publisher = s->publisher,
+                                 .node = node,
+                                 .worst_checks = xcheck(json_object()),
+                                 .udp_checks = xcheck(json_object())};
+    consul_index_checks(&entry);
+    put_services(s, &entry, revision);
     json_decref(entry.worst_checks);
     json_decref(entry.udp_checks);
-    return rc;
 }
 
 /* Applies a node that is new or has changed. If it is unreadable, changes *revision so that no later listing skips it.
- * Returns 0, ERR_NOMEM or ERR_FORMAT. */
+ * Returns 0, ERR_FORMAT or jansson's ERR_NOMEM. */
 static int apply_node(struct consul_source *s, const char *original, size_t len, int64_t *revision)
 {
     json_t *node;
-    char *text = strndup(original, len);
-    if (text == NULL)
-        return ERR_NOMEM;
+    char *text = xstrndup(original, len);
     replace_nuls(text);
     int rc = parse(text, &node);
     if (rc == 0) {
-        rc = put_node(s, node, *revision);
+        put_node(s, node, *revision);
     } else if (rc == ERR_FORMAT) {
         *revision = REVISION_UNREADABLE;
         rc = note_unreadable(s, text);
@@ -220,8 +212,7 @@ static int finish(struct consul_source *s, struct err *e)
     }
     if (!has_service)
         return err_set(e, ERR_IO, "Consul lists no service; the token needs read access to nodes and services");
-    if (import_sweep(&s->range) != 0)
-        return err_set_code(e, ERR_NOMEM);
+    import_sweep(&s->range);
     return 0;
 }
 
@@ -242,11 +233,11 @@ static int apply_nodes(struct consul_source *s, const char *listing, size_t len,
         buf_append(&s->current, &revision, sizeof(revision));
         if (rc == ERR_FORMAT)
             return err_set(e, rc, "the response has a node without a readable name");
-        if (rc != 0 || s->current.failed)
-            return err_set_code(e, ERR_NOMEM);
+        if (rc != 0)
+            return err_set_code(e, rc);
         if (s->current.len > ENTRIES_MAX * sizeof(revision) || s->range.n_keys > ENTRIES_MAX) {
             s->range.generation++;
-            (void)!import_sweep(&s->range); /* Otherwise these keys would make every later listing fail too. */
+            import_sweep(&s->range); /* Otherwise these keys would make every later listing fail too. */
             return err_set(e, ERR_LIMIT, "Consul has more than %d nodes or instances", ENTRIES_MAX);
         }
         *at += node_len;
@@ -260,8 +251,7 @@ int consul_source_apply(struct consul_source *s, const char *listing, size_t len
     if (*at == 0) {
         if (len == 0 || listing[0] != '[')
             return err_set(e, ERR_FORMAT, "the response is not a list of nodes");
-        if (s->current.len > 0 ||
-            s->current.failed) /* The keys have a mix of two listings, so no node can be skipped. */
+        if (s->current.len > 0) /* The keys have a mix of two listings, so no node can be skipped. */
             buf_reset(&s->previous);
         buf_reset(&s->current);
         json_decref(s->next_unreadable);

@@ -17,9 +17,9 @@
 struct publisher;
 struct consul_source;
 
-/* Creates a source with an importer of its own. Borrows `publisher`. Returns 0 or ERR_NOMEM. */
-int consul_source_new(const struct import_sink *sink, const struct publisher *publisher, uint64_t seed,
-                      struct consul_source **out) MUST_CHECK;
+/* Creates a source with an importer of its own. Borrows `publisher`. */
+struct consul_source *consul_source_new(const struct import_sink *sink, const struct publisher *publisher,
+                                        uint64_t seed);
 void consul_source_free(struct consul_source *s); /* Accepts NULL. */
 struct import *consul_source_import(const struct consul_source *s);
 /* Applies the next few milliseconds' worth of a listing, from the offset *at, which starts at 0. Returns ERR_MORE if it
@@ -38,8 +38,8 @@ struct consul_entry {
     json_t *udp_checks;   /* A UDP check by ServiceID. */
 };
 const char *consul_string(const json_t *object, const char *key); /* Returns "" unless the member is a string. */
-/* Fills the two objects of checks from entry->node. Returns 0 or ERR_NOMEM. */
-int consul_index_checks(struct consul_entry *entry) MUST_CHECK;
+/* Fills the two objects of checks from entry->node. */
+void consul_index_checks(struct consul_entry *entry);
 /* Builds the instance of a struct consul_entry, like import_read. kv->key must end with a NUL. */
 int consul_read(const void *entry, const struct etcd_kv *kv, struct import_instance *out, struct err *e) MUST_CHECK;
 

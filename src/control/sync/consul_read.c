@@ -5,6 +5,7 @@
 
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "control/sync/consul.h"
 #include "nameserver/publish/publish.h"
 
@@ -43,19 +44,19 @@ static enum check_status status_of(const json_t *check)
     return CHECK_CRITICAL;
 }
 
-int consul_index_checks(struct consul_entry *entry)
+void consul_index_checks(struct consul_entry *entry)
 {
     size_t i;
     json_t *check;
     json_array_foreach (json_object_get(entry->node, "Checks"), i, check) {
         const char *id = consul_string(check, "ServiceID");
         bool is_worse = status_of(check) > status_of(json_object_get(entry->worst_checks, id));
-        if (is_worse && json_object_set(entry->worst_checks, id, check) != 0)
-            return ERR_NOMEM;
-        if (strcmp(consul_string(check, "Type"), "udp") == 0 && json_object_set(entry->udp_checks, id, check) != 0)
-            return ERR_NOMEM;
+        bool is_udp = strcmp(consul_string(check, "Type"), "udp") == 0;
+        if (is_worse && json_object_set_nocheck(entry->worst_checks, id, check) != 0)
+            exit_out_of_memory();
+        if (is_udp && json_object_set_nocheck(entry->udp_checks, id, check) != 0)
+            exit_out_of_memory();
     }
-    return 0;
 }
 
 static void add_meta(struct consul_fields *f, const char *key, const char *value)

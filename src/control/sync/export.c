@@ -3,18 +3,16 @@
  * When an instance changes, its key in each format is queued and written at the end of the event loop iteration. A
  * process that becomes the writer scans the whole registry, one slice per iteration.
  *
- * Changed service options can affect many instances, so they trigger another scan. Running out of memory triggers
- * a delayed scan; removing a key needs no memory. */
+ * Changed service options can affect many instances, so they trigger another scan. */
 #include "control/sync/export_private.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
 #include "base/hash.h"
+#include "base/xalloc.h"
 
-#define SLICE    500  /* Maximum instances scanned per event loop iteration. */
-#define RETRY_MS 1000 /* Delay before a new scan after running out of memory. */
+#define SLICE 500 /* Maximum instances scanned per event loop iteration. */
 
 /* ── keys ── */
 
@@ -49,17 +47,11 @@ static struct export_key *find_key(const struct export *x, const char *key, size
     return NULL;
 }
 
-/* Takes over the reference to `share`, which may be NULL for lack of memory. Returns NULL if out of memory. */
+/* Takes over the reference to `share`. */
 static struct export_key *create_key(struct export *x, struct fair_share *share, const char *key, size_t len,
                                      uint64_t hash)
 {
-    if (share == NULL)
-        return NULL;
-    struct export_key *k = calloc(1, sizeof(*k) + len);
-    if (k == NULL) {
-        fair_put(&x->pending, share);
-        return NULL;
-    }
+    struct export_key *k = xcalloc(1, sizeof(*k) + len);
     k->share = share;
     k->len = (uint16_t)len;
     memcpy(k->key, key, len);
@@ -113,42 +105,35 @@ static void clear_value(struct export *x, struct export_key *k)
 }
 
 /* Sets the desired state of an instance's key in one export target. A NULL `spec` deletes the key. Does nothing if the
- * target does not cover the service. Returns 0 or ERR_NOMEM. */
-static int update_key(struct export *x, const struct import_source *s, const struct service *service, const char *id,
-                      struct instance_spec *spec)
+ * target does not cover the service. */
+static void update_key(struct export *x, const struct import_source *s, const struct service *service, const char *id,
+                       struct instance_spec *spec)
 {
     char key[EXPORT_KEY_MAX];
     size_t len = export_key(s, service, id, key);
     if (len == 0)
-        return 0;
+        return;
     uint64_t hash = hash_bytes(key, len, x->options.seed);
     struct export_key *k = find_key(x, key, len, hash);
     if (k == NULL) {
         if (spec == NULL)
-            return 0;
+            return;
         k = create_key(x, fair_get(&x->pending, spec_token(spec), service->name), key, len, hash);
-        if (k == NULL)
-            return ERR_NOMEM;
         k->source = s;
     }
     if (k->source != s) /* If two targets yield the same key, the first one keeps it. */
-        return 0;
+        return;
     if (spec != NULL)
         set_value(x, k, service, id, spec);
     else
         clear_value(x, k);
-    return 0;
 }
 
-/* Calls update_key for every export target. After running out of memory, a later scan makes up for it. */
+/* Calls update_key for every export target. */
 static void update_keys(struct export *x, const struct service *service, const char *id, struct instance_spec *spec)
 {
-    for (size_t i = 0; i < x->options.n_sources; i++) {
-        if (update_key(x, &x->sources[i], service, id, spec) != 0) {
-            x->next_walk_ms = x->now_ms + RETRY_MS;
-            return;
-        }
-    }
+    for (size_t i = 0; i < x->options.n_sources; i++)
+        update_key(x, &x->sources[i], service, id, spec);
 }
 
 /* Makes the instance's keys exist if DNS serves it and it was not imported, and otherwise queues their deletion. */
@@ -167,7 +152,7 @@ void export_change(struct export *x, const struct registry_change *change)
     const struct name_tally *tally = &change->service->tally;
     bool may_move_others = tally->n[GRADE_DOUBTFUL] + tally->n[GRADE_LAST_RESORT] > 0; /* The name chooses anew. */
     if (i == NULL || may_move_others)
-        x->next_walk_ms = 0;
+        x->needs_walk = true;
     if (i == NULL)
         return;
     if (change->is_removed) {
@@ -189,7 +174,7 @@ static void end_walk(struct export *x)
 
 static void begin_walk(struct export *x)
 {
-    x->next_walk_ms = UINT64_MAX;
+    x->needs_walk = false;
     x->is_walking = true;
     registry_walk(x->registry, NULL, &x->walk);
 }
@@ -213,7 +198,7 @@ static void walk_slice(struct export *x)
 static void reset_state(struct export *x)
 {
     end_walk(x);
-    x->next_walk_ms = UINT64_MAX;
+    x->needs_walk = false;
     x->lease = 0;
     x->old_lease = 0;
     x->lease_ms = 0;
@@ -223,22 +208,18 @@ static void reset_state(struct export *x)
         export_key_free(x, key);
 }
 
-int export_new(const struct export_options *o, const struct export_sink *sink, struct registry *registry,
-               struct etcd *etcd, struct export **out)
+struct export *export_new(const struct export_options *o, const struct export_sink *sink, struct registry *registry,
+                          struct etcd *etcd)
 {
-    struct export *x = calloc(1, sizeof(*x) + o->n_sources * sizeof(x->sources[0]));
-    if (x == NULL)
-        return ERR_NOMEM;
+    struct export *x = xcalloc(1, sizeof(*x) + o->n_sources * sizeof(x->sources[0]));
     x->options = *o;
     memcpy(x->sources, o->sources, o->n_sources * sizeof(x->sources[0]));
     x->sink = *sink;
     x->registry = registry;
     x->etcd = etcd;
-    x->next_walk_ms = UINT64_MAX;
     list_init(&x->synced);
     fair_init(&x->pending, 0, o->seed);
-    *out = x;
-    return 0;
+    return x;
 }
 
 void export_free(struct export *x)
@@ -256,11 +237,11 @@ void export_tick(struct export *x, bool is_writer, uint64_t now_ms)
 {
     x->now_ms = now_ms;
     if (is_writer && !x->is_writer)
-        x->next_walk_ms = 0;
+        x->needs_walk = true;
     else if (!is_writer && x->is_writer)
         reset_state(x);
     x->is_writer = is_writer;
-    if (now_ms >= x->next_walk_ms && !x->is_walking) /* Restarts could keep a scan from ever ending. */
+    if (x->needs_walk && !x->is_walking) /* Restarts could keep a scan from ever ending. */
         begin_walk(x);
     walk_slice(x);
     if (is_writer)
@@ -271,9 +252,9 @@ uint64_t export_next_ms(const struct export *x)
 {
     if (!x->is_writer)
         return UINT64_MAX;
-    if (x->is_walking)
+    if (x->is_walking || x->needs_walk)
         return 0;
-    return clock_earlier(x->next_walk_ms, export_write_ms(x));
+    return export_write_ms(x);
 }
 
 void export_counts(const struct export *x, struct export_counts *out)

@@ -38,9 +38,9 @@ struct export_options {
 
 struct export;
 
-/* Creates an exporter that borrows `registry` and `etcd`. Returns 0 or ERR_NOMEM. */
-int export_new(const struct export_options *o, const struct export_sink *sink, struct registry *registry,
-               struct etcd *etcd, struct export **out) MUST_CHECK;
+/* Creates an exporter that borrows `registry` and `etcd`. */
+struct export *export_new(const struct export_options *o, const struct export_sink *sink, struct registry *registry,
+                          struct etcd *etcd);
 /* Frees the exporter. The keys stay until their lease expires, so readers do not notice a restart. Call it before
  * freeing the registry; callbacks of pending etcd calls must not run afterwards. Accepts NULL. */
 void export_free(struct export *x);

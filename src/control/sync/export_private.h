@@ -40,7 +40,7 @@ struct export
 
     struct registry_cursor walk; /* Position of the registry scan; valid while is_walking. */
     bool is_walking;
-    uint64_t next_walk_ms; /* When to start the next registry scan, or UINT64_MAX if none is needed. */
+    bool needs_walk; /* Another scan must start, after the current one if there is one. */
 
     int64_t lease;               /* ID of this writer's etcd lease, or 0 if not granted yet. */
     int64_t old_lease;           /* Lease of a previous writer whose keys are being taken over, or 0. */

@@ -290,10 +290,6 @@ static void send_batch(struct export *x)
     x->n_batch = n;
     if (n == 0)
         return;
-    if (x->values.failed) {
-        on_written(x, ERR_NOMEM, err_string(ERR_NOMEM), NULL);
-        return;
-    }
     for (size_t i = 0; i < n; i++)
         if (txns[i].change.value_len > 0)
             txns[i].change.value = (const char *)x->values.data + txns[i].value_offset;

@@ -10,6 +10,7 @@
 
 #include "base/hash.h"
 #include "base/text/ascii.h"
+#include "base/xalloc.h"
 
 #define RETRY_MS 1000
 
@@ -109,6 +110,11 @@ const struct import_instance *import_each_at(const struct import *m, const char 
     return NULL;
 }
 
+bool import_is_paused(const struct import *m)
+{
+    return m->sink.is_paused != NULL && m->sink.is_paused(m->sink.arg);
+}
+
 /* Schedules another attempt, in RETRY_MS, to add the instances that were rejected. */
 static void retry_soon(struct import *m)
 {
@@ -116,26 +122,22 @@ static void retry_soon(struct import *m)
     m->sink.wake(m->sink.arg);
 }
 
-/* Removes the key's instance from the sink, if it was added. On ERR_NOMEM the instance stays. A removal schedules a
- * retry of the rejected instances. */
-static int remove_instance(struct import_key *k)
+/* Removes the key's instance from the sink, if it was added. A removal schedules a retry of the rejected instances. */
+static void remove_instance(struct import_key *k)
 {
     struct import *m = k->range->import;
     if (!k->is_added)
-        return 0;
-    int rc = m->sink.withdraw(m->sink.arg, &k->instance);
-    if (rc != 0)
-        return rc;
+        return;
+    m->sink.withdraw(m->sink.arg, &k->instance);
     map_remove(&m->instances, &k->by_name);
     map_remove(&m->endpoints, &k->by_endpoint);
     k->is_added = false;
     retry_soon(m); /* A rejected instance may have needed the name or the room. */
-    return 0;
 }
 
 /* Adds the key's instance to the sink, or updates it if it was already added. A rejected instance is reported and
- * removed, which is not an error. Returns 0 or ERR_NOMEM. */
-static int add_instance(struct import_key *k)
+ * removed. */
+static void add_instance(struct import_key *k)
 {
     struct import *m = k->range->import;
     struct err e;
@@ -148,11 +150,10 @@ static int add_instance(struct import_key *k)
     else
         rc = err_set(&e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already imported from the key %.128s", id,
                      service, source_key->key);
-    if (rc == ERR_NOMEM)
-        return rc;
     if (rc != 0) {
         report_once(k, e.text);
-        return remove_instance(k);
+        remove_instance(k);
+        return;
     }
     if (k->is_added)
         map_remove(&m->endpoints, &k->by_endpoint);
@@ -164,7 +165,6 @@ static int add_instance(struct import_key *k)
         report_once(k, k->instance.warning);
     else
         k->error_hash = 0;
-    return 0;
 }
 
 bool import_owns(const struct registry *r, const struct instance *i)
@@ -184,12 +184,10 @@ static struct import_key *find_key(const struct import_range *r, const struct et
     return NULL;
 }
 
-/* Starts to track an etcd key, without an instance. Returns NULL if out of memory. */
+/* Starts to track an etcd key, without an instance. */
 static struct import_key *make_key(struct import_range *r, const struct etcd_kv *kv, uint64_t hash)
 {
-    struct import_key *k = calloc(1, sizeof(*k) + kv->key_len + 1);
-    if (k == NULL)
-        return NULL;
+    struct import_key *k = xcalloc(1, sizeof(*k) + kv->key_len + 1);
     k->range = r;
     k->len = (uint16_t)kv->key_len;
     memcpy(k->key, kv->key, kv->key_len);
@@ -207,54 +205,42 @@ static void free_key(struct import_key *k)
 }
 
 /* Gives the key a new instance and adds it to the sink, after withdrawing a previous one of another name. Takes over
- * the reference to its spec, even on failure. Returns 0 or ERR_NOMEM. */
-static int replace_instance(struct import_key *k, const struct import_instance *parsed)
+ * the reference to its spec. */
+static void replace_instance(struct import_key *k, const struct import_instance *parsed)
 {
-    if (k->is_added && !has_name(&k->instance, parsed->service, parsed->spec->id)) {
-        int rc = remove_instance(k);
-        if (rc != 0) {
-            spec_unref(parsed->spec);
-            return rc;
-        }
-    }
+    if (k->is_added && !has_name(&k->instance, parsed->service, parsed->spec->id))
+        remove_instance(k);
     spec_unref(k->instance.spec);
     k->instance = *parsed;
-    return add_instance(k);
+    add_instance(k);
 }
 
-/* Leaves the key without an instance. Returns 0 or ERR_NOMEM. */
-static int clear_instance(struct import_key *k)
+/* Leaves the key without an instance. */
+static void clear_instance(struct import_key *k)
 {
-    int rc = remove_instance(k);
-    if (rc != 0)
-        return rc;
+    remove_instance(k);
     spec_unref(k->instance.spec);
     k->instance = (struct import_instance){.spec = NULL};
-    return 0;
 }
 
 /* Applies the new value of a key. An invalid value is reported once and removes the key's instance. So does a key that
- * is not meant for import (ERR_NOTFOUND), but without a report. Returns 0 or ERR_NOMEM. */
-static int apply_value(struct import_key *k, const struct etcd_kv *kv, import_parse_fn *parse, const void *arg)
+ * is not meant for import (ERR_NOTFOUND), but without a report. */
+static void apply_value(struct import_key *k, const struct etcd_kv *kv, import_parse_fn *parse, const void *arg)
 {
     struct import_instance parsed;
     struct err e;
-    int rc = parse(arg, kv, &parsed, &e);
-    if (rc == ERR_NOMEM)
-        return rc;
-    if (rc == 0) {
-        rc = replace_instance(k, &parsed);
+    if (parse(arg, kv, &parsed, &e) == 0) {
+        replace_instance(k, &parsed);
     } else {
-        rc = clear_instance(k);
+        clear_instance(k);
         if (e.code != ERR_NOTFOUND)
             report_once(k, e.text);
     }
-    k->mod_revision = rc == 0 ? kv->mod_revision : 0; /* After a failure, the resync applies the value again. */
-    return rc;
+    k->mod_revision = kv->mod_revision;
 }
 
 /* A key that is too long is only reported. A known key whose revision has not changed is only marked as seen. */
-int import_put(struct import_range *r, const struct etcd_kv *kv, import_parse_fn *parse, const void *arg)
+void import_put(struct import_range *r, const struct etcd_kv *kv, import_parse_fn *parse, const void *arg)
 {
     struct import *m = r->import;
     if (kv->key_len > IMPORT_KEY_MAX) {
@@ -262,65 +248,49 @@ int import_put(struct import_range *r, const struct etcd_kv *kv, import_parse_fn
         memcpy(start, kv->key, sizeof(start) - 1);
         r->has_long_keys = true;
         import_report(m, start, "the key is too long");
-        return 0;
+        return;
     }
     uint64_t hash = hash_bytes(kv->key, kv->key_len, m->options.seed);
     struct import_key *k = find_key(r, kv, hash);
     if (k == NULL)
         k = make_key(r, kv, hash);
-    if (k == NULL)
-        return ERR_NOMEM;
     k->generation = r->generation;
-    if (k->mod_revision == kv->mod_revision)
-        return 0;
-    return apply_value(k, kv, parse, arg);
+    if (k->mod_revision != kv->mod_revision)
+        apply_value(k, kv, parse, arg);
 }
 
-/* Removes the key and its instance. On ERR_NOMEM both stay. */
-static int delete_key(struct import_key *k)
+static void delete_key(struct import_key *k)
 {
-    int rc = remove_instance(k);
-    if (rc != 0)
-        return rc;
+    remove_instance(k);
     free_key(k);
-    return 0;
 }
 
-int import_delete(struct import_range *r, const struct etcd_kv *kv)
+void import_delete(struct import_range *r, const struct etcd_kv *kv)
 {
     struct import_key *k = find_key(r, kv, hash_bytes(kv->key, kv->key_len, r->import->options.seed));
-    if (k == NULL)
-        return 0;
-    return delete_key(k);
+    if (k != NULL)
+        delete_key(k);
 }
 
-int import_sweep(struct import_range *r)
+void import_sweep(struct import_range *r)
 {
-    MAP_FOR_EACH_SAFE (struct import_key, k, &r->import->keys, node) {
-        if (k->range != r || k->generation == r->generation)
-            continue;
-        int rc = delete_key(k);
-        if (rc != 0)
-            return rc;
-    }
-    return 0;
+    MAP_FOR_EACH_SAFE (struct import_key, k, &r->import->keys, node)
+        if (k->range == r && k->generation != r->generation)
+            delete_key(k);
 }
 
 /* ── lifecycle ── */
 
-int import_new(const struct import_options *o, const struct import_sink *sink, struct etcd *etcd, struct import **out)
+struct import *import_new(const struct import_options *o, const struct import_sink *sink, struct etcd *etcd)
 {
-    struct import *m = calloc(1, sizeof(*m) + o->n_sources * sizeof(m->ranges[0]));
-    if (m == NULL)
-        return ERR_NOMEM;
+    struct import *m = xcalloc(1, sizeof(*m) + o->n_sources * sizeof(m->ranges[0]));
     m->options = *o;
     m->sink = *sink;
     m->etcd = etcd;
     m->retry_ms = UINT64_MAX;
     for (size_t i = 0; i < o->n_sources; i++)
         m->ranges[i] = (struct import_range){.import = m, .source = o->sources[i]};
-    *out = m;
-    return 0;
+    return m;
 }
 
 void import_free(struct import *m)
@@ -340,13 +310,14 @@ void import_free(struct import *m)
 /* Tries again to add the valid instances that were rejected. */
 static void retry_rejected(struct import *m)
 {
-    m->retry_ms = UINT64_MAX;
-    MAP_FOR_EACH (struct import_key, k, &m->keys, node) {
-        if (k->instance.spec == NULL || k->is_added)
-            continue;
-        if (add_instance(k) == ERR_NOMEM)
-            retry_soon(m);
+    if (import_is_paused(m)) {
+        retry_soon(m);
+        return;
     }
+    m->retry_ms = UINT64_MAX;
+    MAP_FOR_EACH (struct import_key, k, &m->keys, node)
+        if (k->instance.spec != NULL && !k->is_added)
+            add_instance(k);
 }
 
 void import_tick(struct import *m, uint64_t now_ms)

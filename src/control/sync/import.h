@@ -33,10 +33,10 @@ struct import_source {
     char prefix[IMPORT_KEY_MAX];
 };
 
-/* Expands `n` elements of [etcd] import or export into sources; skydns yields one per domain. The caller frees `*out`.
- * Returns 0 or ERR_NOMEM. */
-int import_sources(const struct config_import *imports, size_t n, const struct dns_name *domains, size_t n_domains,
-                   struct import_source **out, size_t *n_out) MUST_CHECK;
+/* Expands `n` elements of [etcd] import or export into an array of *n_out sources, which the caller frees. skydns
+ * yields one per domain. */
+struct import_source *import_sources(const struct config_import *imports, size_t n, const struct dns_name *domains,
+                                     size_t n_domains, size_t *n_out);
 
 struct import_instance {
     char service[SERVICE_NAME_MAX + 1];
@@ -44,8 +44,8 @@ struct import_instance {
     const char *warning;        /* A static text that says which part of the key is not served, or NULL. */
 };
 
-/* Parses a key and its value into an instance. Returns 0, ERR_NOMEM, ERR_BADARG or ERR_LIMIT if the instance is
- * invalid, or ERR_NOTFOUND if the key is outside the source or was written by an export. */
+/* Parses a key and its value into an instance. Returns 0, ERR_BADARG or ERR_LIMIT if the instance is invalid, or
+ * ERR_NOTFOUND if the key is outside the source or was written by an export. */
 int import_read(const struct import_source *s, const struct etcd_kv *kv, struct import_instance *out,
                 struct err *e) MUST_CHECK;
 
@@ -54,13 +54,15 @@ bool import_owns(const struct registry *r, const struct instance *i);
 
 struct import_sink {
     void *arg;
-    /* Adds or replaces an instance; `key` is for messages. After ERR_BADARG or ERR_LIMIT, with a message in `e`, the
-     * call is retried once another instance has been removed. After ERR_NOMEM it is retried soon. */
+    /* Adds or replaces an instance; `key` is for messages. After an error, with a message in `e`, the call is retried
+     * once another instance has been removed. */
     int (*add)(void *arg, const struct import_instance *i, const char *key, struct err *e);
-    int (*withdraw)(void *arg, const struct import_instance *i); /* Removes an instance. Returns 0 or ERR_NOMEM. */
+    void (*withdraw)(void *arg, const struct import_instance *i); /* Removes an instance. */
     /* Reports a skipped key, or an etcd failure if `key` is NULL. A NULL `reason` reports that etcd has recovered. */
     void (*report)(void *arg, const char *key, const char *reason);
     void (*wake)(void *arg); /* Requests a call of import_tick. */
+    /* While this returns true, changes in etcd are not applied. They are read again later. May be NULL. */
+    bool (*is_paused)(void *arg);
 };
 
 struct import_options {
@@ -71,9 +73,8 @@ struct import_options {
 
 struct import;
 
-/* Creates an importer that borrows `etcd`. Returns 0 or ERR_NOMEM. */
-int import_new(const struct import_options *o, const struct import_sink *sink, struct etcd *etcd,
-               struct import **out) MUST_CHECK;
+/* Creates an importer that borrows `etcd`. */
+struct import *import_new(const struct import_options *o, const struct import_sink *sink, struct etcd *etcd);
 /* Cancels the watches and frees the importer. Callbacks of pending etcd calls must not run afterwards. Accepts NULL. */
 void import_free(struct import *m);
 /* Runs the due work: retries rejected instances, and starts each source's next read, watch or audit. */

@@ -65,15 +65,14 @@ struct import {
 typedef int import_parse_fn(const void *arg, const struct etcd_kv *kv, struct import_instance *out, struct err *e);
 /* Counts a key that is skipped or only partly served, and reports it to the sink. */
 void import_report(struct import *m, const char *key, const char *reason);
-/* Applies a new or changed key, which may add, replace or remove its instance. Returns 0, or ERR_NOMEM, after which the
- * caller must resync. */
-int import_put(struct import_range *r, const struct etcd_kv *kv, import_parse_fn *parse, const void *arg) MUST_CHECK;
-/* Removes a deleted key and its instance, if the key is known. Returns 0, or ERR_NOMEM, after which the caller must
- * resync. */
-int import_delete(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK;
-/* Removes the keys that a completed resync did not find, and their instances. Returns 0, or ERR_NOMEM, after which the
- * caller must resync. */
-int import_sweep(struct import_range *r) MUST_CHECK;
+/* Returns whether the sink accepts no changes at present. */
+bool import_is_paused(const struct import *m);
+/* Applies a new or changed key, which may add, replace or remove its instance. */
+void import_put(struct import_range *r, const struct etcd_kv *kv, import_parse_fn *parse, const void *arg);
+/* Removes a deleted key and its instance, if the key is known. */
+void import_delete(struct import_range *r, const struct etcd_kv *kv);
+/* Removes the keys that a completed resync did not find, and their instances. */
+void import_sweep(struct import_range *r);
 
 /* Starts the source's next read of a page, its watch or its audit, if that is due and no call is in flight. */
 void import_sync(struct import_range *r);

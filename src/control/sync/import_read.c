@@ -339,17 +339,12 @@ static void expand_element(const struct config_import *c, const struct dns_name 
     }
 }
 
-int import_sources(const struct config_import *imports, size_t n, const struct dns_name *domains, size_t n_domains,
-                   struct import_source **out, size_t *n_out)
+struct import_source *import_sources(const struct config_import *imports, size_t n, const struct dns_name *domains,
+                                     size_t n_domains, size_t *n_out)
 {
     struct buf all = {0};
     for (size_t i = 0; i < n; i++)
         expand_element(&imports[i], domains, n_domains, &all);
-    if (all.failed) {
-        buf_fini(&all);
-        return ERR_NOMEM;
-    }
-    *out = (void *)all.data;
-    *n_out = all.len / sizeof(**out);
-    return 0;
+    *n_out = all.len / sizeof(struct import_source);
+    return (void *)all.data;
 }

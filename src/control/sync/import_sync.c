@@ -83,41 +83,35 @@ static void next_after(struct import_range *r, const struct etcd_kv *last)
     }
 }
 
-/* Applies the keys of a page. The last page completes the resync. Returns 0 or ERR_NOMEM. */
-static int apply_page(struct import_range *r, const struct etcd_range_result *page)
+/* Applies the keys of a page. The last page completes the resync. */
+static void apply_page(struct import_range *r, const struct etcd_range_result *page)
 {
-    for (size_t i = 0; i < page->n; i++) {
-        int rc = import_put(r, &page->kvs[i], parse_value, &r->source);
-        if (rc != 0)
-            return rc;
-    }
+    for (size_t i = 0; i < page->n; i++)
+        import_put(r, &page->kvs[i], parse_value, &r->source);
     if (page->more && page->n > 0) {
         next_after(r, &page->kvs[page->n - 1]);
         r->state = IMPORT_NEXT_PAGE;
-        return 0;
+        return;
     }
-    int rc = import_sweep(r);
-    if (rc != 0)
-        return rc;
+    import_sweep(r);
     r->state = IMPORT_RESYNCED;
     r->was_synced = true;
     r->received = r->revision;
     r->import->counts.resyncs++;
-    return 0;
 }
 
 /* Receives one page of a resync, applies it, and schedules the next step. The first page fixes the revision of the
- * others. After an error, or if etcd was replaced, the resync starts over, with smaller pages if this one was too
- * large. */
+ * others. After an error, during a pause, or if etcd was replaced, the resync starts over, with smaller pages if this
+ * one was too large. */
 static void page_done(void *arg, int code, const char *reason, const struct etcd_range_result *page)
 {
     struct import_range *r = arg;
     r->is_pending = false;
     track_outage(r->import, code, reason);
-    bool was_too_large = code == ERR_NOMEM;
+    bool was_too_large = code == ERR_SPACE;
     if (was_too_large && (PAGE >> r->page_shift) > PAGE_MIN)
         r->page_shift += 2; /* A quarter of the size. */
-    if (code != 0) {
+    if (code != 0 || import_is_paused(r->import)) {
         request_resync(r);
         return;
     }
@@ -129,10 +123,8 @@ static void page_done(void *arg, int code, const char *reason, const struct etcd
         request_resync(r);
         return;
     }
-    if (apply_page(r, page) != 0)
-        request_resync(r);
-    else
-        schedule_in(r, 0);
+    apply_page(r, page);
+    schedule_in(r, 0);
 }
 
 /* Requests the first page of a resync, or the next one at the revision of the first. page_done receives it. */
@@ -154,43 +146,41 @@ static void read_page(struct import_range *r)
 
 /* ── watch ── */
 
-/* Applies the events of the watch to the imported keys. Running out of memory triggers a resync. */
+/* Applies the events of the watch to the imported keys. During a pause, they trigger a resync instead. */
 static void on_events(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n)
 {
     struct import_range *r = arg;
+    if (n > 0 && import_is_paused(r->import)) {
+        request_resync(r);
+        return;
+    }
     for (size_t i = 0; i < n; i++) {
         const struct etcd_kv *kv = &events[i].kv;
         if (kv->mod_revision <= r->received) /* Skip repeated events. */
             continue;
-        int rc;
         if (events[i].is_delete)
-            rc = import_delete(r, kv);
+            import_delete(r, kv);
         else
-            rc = import_put(r, kv, parse_value, &r->source);
-        if (rc != 0) {
-            request_resync(r);
-            return;
-        }
+            import_put(r, kv, parse_value, &r->source);
     }
     if (n > 0)
         r->received = events[n - 1].kv.mod_revision;
 }
 
 /* Called when the watch has failed. Schedules a resync if a new watch would fail too, because its revisions are
- * compacted (ERR_NOTFOUND) or too large (ERR_NOMEM). Otherwise schedules an audit, which restarts the watch. */
+ * compacted (ERR_NOTFOUND) or too large (ERR_SPACE). Otherwise schedules an audit, which restarts the watch. */
 static void on_ended(void *arg, int code, const char *reason)
 {
     struct import_range *r = arg;
     r->watcher = NULL;
     track_outage(r->import, code, reason);
-    if (code == ERR_NOTFOUND || code == ERR_NOMEM)
+    if (code == ERR_NOTFOUND || code == ERR_SPACE)
         request_resync(r);
     else
         schedule_in(r, RETRY_MS);
 }
 
-/* Watches the source from the first revision not yet received, and sets the time of the next audit. If the watch cannot
- * start, that audit comes soon and tries again. */
+/* Watches the source from the first revision not yet received, and sets the time of the next audit. */
 static void start_watch(struct import_range *r)
 {
     char end[IMPORT_KEY_MAX + 1];
@@ -201,10 +191,7 @@ static void start_watch(struct import_range *r)
                                  .from = r->received + 1};
     const struct etcd_watch_handler h = {.arg = r, .events = on_events, .ended = on_ended};
     r->watcher = r->import->etcd->vtable->watch(r->import->etcd, &w, &h);
-    if (r->watcher != NULL)
-        r->due_ms = r->import->now_ms + AUDIT_MS;
-    else
-        r->due_ms = r->import->now_ms + RETRY_MS;
+    r->due_ms = r->import->now_ms + AUDIT_MS;
 }
 
 /* Receives the result of an audit. Requests a resync if etcd was replaced or restored, or if the key count is wrong

@@ -57,8 +57,7 @@ void server_leases_read(struct server *s, int fd)
     rewind(f);
     effects_init(&x);
     while (fscanf(f, "%" SCNu64 " %62s %63s", &remaining_ms, service, id) == 3) {
-        if (registry_shorten(s->registry, service, id, remaining_ms, t->now_ms, &x) != 0)
-            break;
+        registry_shorten(s->registry, service, id, remaining_ms, t->now_ms, &x);
         core_effects(s->core, &x, t);
     }
     effects_fini(&x);

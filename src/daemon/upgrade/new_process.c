@@ -53,8 +53,8 @@ static int receive_greeting(struct incoming_upgrade *u, struct err *e)
     return 0;
 }
 
-/* Adds the descriptors of a HANDOVER_SOCKETS message to `inherited`. On error, closes those that were not added. The
- * message has one letter per descriptor, which is 's' if systemd has opened it. */
+/* Adds the descriptors of a HANDOVER_SOCKETS message to `inherited`. On error, closes them instead. The message has
+ * one letter per descriptor, which is 's' if systemd has opened it. */
 static int take_sockets(const struct handover_message *m, struct inherited *inherited)
 {
     const char *origins = handover_arguments(m, HANDOVER_SOCKETS);
@@ -63,7 +63,7 @@ static int take_sockets(const struct handover_message *m, struct inherited *inhe
         rc = ERR_FORMAT;
     for (size_t i = 0; i < m->n_fds; i++)
         if (rc == 0)
-            rc = inherited_add(inherited, m->fds[i], origins[i] == 's' ? SOCKET_IS_SYSTEMD : SOCKET_IS_INHERITED);
+            inherited_add(inherited, m->fds[i], origins[i] == 's' ? SOCKET_IS_SYSTEMD : SOCKET_IS_INHERITED);
         else
             close(m->fds[i]);
     return rc;
@@ -187,8 +187,9 @@ static int open_listeners(struct server *s, struct inherited *inherited, struct 
 int server_open_sockets(struct server *s, bool replaces, struct err *e)
 {
     struct inherited inherited = {.n = 0};
-    int rc = inherited_from_systemd(&inherited);
-    if (rc == 0 && replaces)
+    inherited_from_systemd(&inherited);
+    int rc = 0;
+    if (replaces)
         rc = connect_to_old_process(&s->upgrade_in, s->inputs->config, &inherited, e);
     if (rc == 0)
         rc = open_listeners(s, &inherited, e);

@@ -7,7 +7,7 @@
 #include "base/buf.h"
 #include "base/io/file.h"
 
-/* Appends the whole file to `text`. Returns 0, ERR_IO, ERR_NOMEM, or ERR_LIMIT if it exceeds ZONE_TEXT_MAX. */
+/* Appends the whole file to `text`. Returns 0, ERR_IO, or ERR_LIMIT if it exceeds ZONE_TEXT_MAX. */
 static int read_file(const char *path, struct buf *text, struct err *e)
 {
     int rc = file_read(path, text);

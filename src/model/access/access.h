@@ -65,7 +65,8 @@ struct access_sources {
     const char *anonymous; /* rights of clients without a token */
 };
 
-/* Builds the configured token set. Returns 0, ERR_NOMEM, or ERR_BADARG with a message that starts with "PATH:LINE:". */
+/* Builds the configured token set. Returns 0, ERR_NOMEM if access_hash fails, or ERR_BADARG with a message that starts
+ * with "PATH:LINE:". */
 int access_tokens_new(const struct access_sources *from, struct access_tokens **out, struct err *e) MUST_CHECK;
 void access_tokens_free(struct access_tokens *t); /* accepts NULL */
 
@@ -75,12 +76,11 @@ enum access_fallback {
     FALLBACK_STATUS, /* RIGHT_ANY, but no service: for a node that does not know yet whether its cluster is closed */
 };
 /* Builds a set of copies of the `configured` tokens, which may be NULL, and of the registry's valid ones. A configured
- * token takes precedence over a stored one with the same secret. A stored token with invalid rights is left out.
- * Returns 0 or ERR_NOMEM. */
-int access_tokens_merge(const struct access_tokens *configured, const struct registry *r, enum access_fallback fallback,
-                        struct access_tokens **out) MUST_CHECK;
+ * token takes precedence over a stored one with the same secret. A stored token with invalid rights is left out. */
+struct access_tokens *access_tokens_merge(const struct access_tokens *configured, const struct registry *r,
+                                          enum access_fallback fallback);
 /* Makes a new set record the usage of its tokens, and takes over that of the same names from `previous`, whose clients
- * must have moved to `t`. Either set may be NULL. A token for which memory runs out records nothing. */
+ * must have moved to `t`. Either set may be NULL. */
 void access_track_usage(struct access_tokens *t, struct access_tokens *previous);
 /* Returns the usage of a token name, or NULL. `t` may be NULL. */
 const struct token_usage *access_usage(const struct access_tokens *t, const char *name);
@@ -97,9 +97,9 @@ struct configured_token {
 /* Gets the configured token after *cursor, which starts at 0. Returns false at the end. `t` may be NULL. */
 bool access_next_configured(const struct access_tokens *t, size_t *cursor, struct configured_token *out);
 
-/* Validates the rights of a new token, and finds out whether they include admin. Returns 0, ERR_BADARG or ERR_NOMEM. */
+/* Validates the rights of a new token, and finds out whether they include admin. Returns 0 or ERR_BADARG. */
 int access_rights_check(const char *rights, bool *is_admin, struct err *e) MUST_CHECK;
-/* Computes the hash under which a secret is stored. Returns false if out of memory. */
+/* Computes the hash under which a secret is stored. Returns false if OpenSSL is out of memory. */
 bool access_hash(const char *secret, char out[TOKEN_HASH_LEN + 1]) MUST_CHECK;
 
 /* Gets the largest quotas of the tokens with this name, or the defaults for a name that only another node may know.

@@ -10,9 +10,11 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "base/minmax.h"
+#include "base/must.h"
 #include "base/size.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "model/spec/spec.h"
 
 #define TOKEN_MIN 8 /* bytes; shorter tokens can be guessed */
@@ -69,11 +71,6 @@ static int parse_error(const struct token_position *p, const char *reason, const
     return err_set(p->err, ERR_BADARG, "%s: %s: \"%.64s\"", place, reason, word);
 }
 
-static int nomem(const struct token_position *p)
-{
-    return err_set_code(p->err, ERR_NOMEM);
-}
-
 /* ── parsing a line ── */
 
 /* Adds a service name or a prefix pattern to the token's rights. Modifies `word`. */
@@ -88,11 +85,8 @@ static int add_pattern(const struct token_position *p, struct access_token *t, c
     bool is_empty = len == 0 && !is_prefix;
     if (is_empty || len > SERVICE_NAME_MAX || strpbrk(word, "*?[\\=") != NULL)
         return parse_error(p, "expected a service name, or a prefix followed by '*'", word);
-    struct pattern *patterns = realloc(t->patterns, (t->n + 1) * sizeof(*patterns));
-    if (patterns == NULL)
-        return nomem(p);
-    t->patterns = patterns;
-    struct pattern *added = &patterns[t->n++];
+    t->patterns = xreallocarray(t->patterns, t->n + 1, sizeof(*t->patterns));
+    struct pattern *added = &t->patterns[t->n++];
     *added = (struct pattern){.is_prefix = is_prefix, .can_write = can_write};
     label_fold(word, added->text);
     return 0;
@@ -168,9 +162,7 @@ static void token_fini(struct access_token *t)
 static int parse_words(const struct token_position *p, struct access_token *t, char *text)
 {
     t->quota = default_quota;
-    t->rights = calloc(1, strlen(cstr_or_empty(text)) + 1);
-    if (t->rights == NULL)
-        return nomem(p);
+    t->rights = xcalloc(1, strlen(cstr_or_empty(text)) + 1);
     char *end = t->rights;
     for (char *word = next_word(&text); word != NULL; word = next_word(&text)) {
         if (end != t->rights)
@@ -189,9 +181,7 @@ static int parse_words(const struct token_position *p, struct access_token *t, c
 /* Like parse_words, for `len` constant bytes. The caller calls token_fini, also after an error. */
 static int parse_rights(const struct token_position *p, struct access_token *t, const char *rights, size_t len)
 {
-    char *text = malloc(len + 1);
-    if (text == NULL)
-        return nomem(p);
+    char *text = xmalloc(len + 1);
     cstr_from_bytes(text, rights, len);
     int rc = parse_words(p, t, text);
     free(text);
@@ -207,15 +197,11 @@ static struct access_token token_of(const char *name, const char *hash, enum tok
     return t;
 }
 
-/* Appends a token. The set owns its memory unless the result is ERR_NOMEM. */
-static int append(struct access_tokens *all, const struct access_token *t)
+/* Appends a token. The set owns its memory. */
+static void append(struct access_tokens *all, const struct access_token *t)
 {
-    struct access_token *list = array_reserve(all->list, sizeof(*list), all->n, &all->cap, LIST_MIN);
-    if (list == NULL)
-        return ERR_NOMEM;
-    all->list = list;
-    list[all->n++] = *t;
-    return 0;
+    all->list = array_reserve(all->list, sizeof(*all->list), all->n, &all->cap, LIST_MIN);
+    all->list[all->n++] = *t;
 }
 
 /* Appends `t` to the set, with the rights that the `len` bytes at `rights` grant. */
@@ -223,9 +209,9 @@ static int add_token(const struct token_position *p, struct access_tokens *all, 
                      const char *rights, size_t len)
 {
     int rc = parse_rights(p, &t, rights, len);
-    if (rc == 0 && append(all, &t) != 0)
-        rc = nomem(p);
-    if (rc != 0)
+    if (rc == 0)
+        append(all, &t);
+    else
         token_fini(&t);
     return rc;
 }
@@ -276,7 +262,7 @@ static int add_line(const struct token_position *p, struct access_tokens *all, c
         return parse_error(
             p, "a token must have 8 to 255 characters and precede the rights; use `rollcall token create`", NULL);
     if (!access_hash(secret, hash))
-        return nomem(p);
+        return err_set_code(p->err, ERR_NOMEM);
     for (size_t i = 0; i < all->n; i++)
         if (strcmp(all->list[i].hash, hash) == 0)
             return parse_error(p, "duplicate token, already used by", all->list[i].name);
@@ -320,19 +306,13 @@ static const struct access_token *find(const struct access_tokens *t, const char
     return &t->list[i];
 }
 
-/* Indexes a new set and stores it in *out, or frees it if `rc` is an error. Returns `rc`. */
-static int finish_set(struct access_tokens *t, int rc, struct access_tokens **out)
+/* Sorts a new set by hash, and indexes it by name. */
+static void index_set(struct access_tokens *t)
 {
-    if (rc != 0) {
-        access_tokens_free(t);
-        return rc;
-    }
     if (t->n > 0)
         qsort(t->list, t->n, sizeof(*t->list), compare_tokens);
     for (size_t i = 0; i < t->n; i++)
         map_insert(&t->by_name, &t->list[i].node, hash_text(t->list[i].name, 0));
-    *out = t;
-    return 0;
 }
 
 static int add_file(struct access_tokens *t, const struct access_sources *from, struct err *e)
@@ -341,9 +321,7 @@ static int add_file(struct access_tokens *t, const struct access_sources *from, 
     size_t n_before = t->n;
     if (memchr(from->text, '\0', from->len) != NULL)
         return err_set(e, ERR_BADARG, "%.100s: the token file contains a NUL byte", from->path);
-    char *text = calloc(1, from->len + 1);
-    if (text == NULL)
-        return nomem(&p);
+    char *text = xcalloc(1, from->len + 1);
     int rc = 0;
     for (char *rest = memcpy(text, from->text, from->len); rest != NULL && rc == 0;) {
         p.line++;
@@ -360,7 +338,7 @@ static int add_password(const struct token_position *p, struct access_tokens *t,
 {
     char hash[TOKEN_HASH_LEN + 1];
     if (!access_hash(password, hash))
-        return nomem(p);
+        return err_set_code(p->err, ERR_NOMEM);
     return add_token(p, t, token_of(PASSWORD_NAME, hash, SOURCE_PASSWORD), "admin", strlen("admin"));
 }
 
@@ -370,9 +348,7 @@ int access_tokens_new(const struct access_sources *from, struct access_tokens **
     const char *password = cstr_or_empty(from->password);
     const char *anonymous = cstr_or_empty(from->anonymous);
     *out = NULL;
-    struct access_tokens *t = calloc(1, sizeof(*t));
-    if (t == NULL)
-        return nomem(&p);
+    struct access_tokens *t = xcalloc(1, sizeof(*t));
     int rc = 0;
     if (anonymous[0] != '\0')
         rc = add_token(&p, t, token_of(ACTOR_ANONYMOUS, "", SOURCE_ANONYMOUS), anonymous, strlen(anonymous));
@@ -380,22 +356,26 @@ int access_tokens_new(const struct access_sources *from, struct access_tokens **
         rc = add_file(t, from, e);
     if (rc == 0 && password[0] != '\0')
         rc = add_password(&p, t, password);
-    return finish_set(t, rc, out);
+    if (rc != 0) {
+        access_tokens_free(t);
+        return rc;
+    }
+    index_set(t);
+    *out = t;
+    return 0;
 }
 
-static int add_configured(struct access_tokens *t, const struct access_tokens *configured)
+static void add_configured(struct access_tokens *t, const struct access_tokens *configured)
 {
     const struct token_position p = {.err = NULL};
     for (size_t i = 0; i < configured->n; i++) {
         const struct access_token *from = &configured->list[i];
         int rc = add_token(&p, t, token_of(from->name, from->hash, from->source), from->rights, strlen(from->rights));
-        if (rc != 0)
-            return rc;
+        must(rc == 0); /* These rights have been parsed before. */
     }
-    return 0;
 }
 
-static int add_stored(struct access_tokens *t, const struct registry *r)
+static void add_stored(struct access_tokens *t, const struct registry *r)
 {
     const struct token_position p = {.err = NULL};
     uint64_t cursor = 0;
@@ -405,28 +385,24 @@ static int add_stored(struct access_tokens *t, const struct registry *r)
             continue;
         struct access_token token = token_of(from->name, from->hash, SOURCE_STORE);
         token.always_had_credentials = from->author[0] != '\0';
-        int rc = add_token(&p, t, token, from->rights, from->rights_len);
-        if (rc == ERR_NOMEM)
-            return rc;
+        (void)add_token(&p, t, token, from->rights, from->rights_len); /* Invalid rights leave the token out. */
     }
-    return 0;
 }
 
-int access_tokens_merge(const struct access_tokens *configured, const struct registry *r, enum access_fallback fallback,
-                        struct access_tokens **out)
+struct access_tokens *access_tokens_merge(const struct access_tokens *configured, const struct registry *r,
+                                          enum access_fallback fallback)
 {
-    struct access_tokens *t = calloc(1, sizeof(*t));
-    if (t == NULL)
-        return ERR_NOMEM;
-    int rc = add_stored(t, r);
-    if (rc == 0 && configured != NULL)
-        rc = add_configured(t, configured);
+    struct access_tokens *t = xcalloc(1, sizeof(*t));
+    add_stored(t, r);
+    if (configured != NULL)
+        add_configured(t, configured);
     bool has_anonymous = configured != NULL && find(configured, "") != NULL;
-    if (rc == 0 && fallback == FALLBACK_STATUS && !has_anonymous) {
+    if (fallback == FALLBACK_STATUS && !has_anonymous) {
         const struct access_token without_services = token_of(ACTOR_ANONYMOUS, "", SOURCE_ANONYMOUS);
-        rc = append(t, &without_services);
+        append(t, &without_services);
     }
-    return finish_set(t, rc, out);
+    index_set(t);
+    return t;
 }
 
 void access_tokens_free(struct access_tokens *t)

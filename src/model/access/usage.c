@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/xalloc.h"
 
 struct token_usage *usage_find(const struct map *all, const char *name)
 {
@@ -25,9 +26,7 @@ struct token_usage *usage_keep(struct map *all, struct map *previous, const char
     if (u != NULL) {
         map_remove(previous, &u->node);
     } else {
-        u = calloc(1, sizeof(*u) + strlen(name) + 1);
-        if (u == NULL)
-            return NULL;
+        u = xcalloc(1, sizeof(*u) + strlen(name) + 1);
         list_init(&u->uses);
         strcpy(u->name, name);
     }
@@ -61,9 +60,7 @@ static struct token_use *find_or_add(struct token_usage *u, const char *address)
             return use;
     if (u->by_address.len == USAGE_ADDRESSES_MAX)
         forget(u, CONTAINER_OF(u->uses.next, struct token_use, link));
-    struct token_use *added = malloc(sizeof(*added));
-    if (added == NULL)
-        return NULL;
+    struct token_use *added = xmalloc(sizeof(*added));
     strcpy(added->address, address);
     list_init(&added->link);
     map_insert(&u->by_address, &added->node, hash);
@@ -73,8 +70,6 @@ static struct token_use *find_or_add(struct token_usage *u, const char *address)
 void usage_note(struct token_usage *u, const char *address, uint64_t mono_ms)
 {
     struct token_use *use = find_or_add(u, address);
-    if (use == NULL)
-        return;
     use->last_ms = mono_ms;
     list_remove(&use->link);
     list_push(&u->uses, &use->link);

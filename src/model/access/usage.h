@@ -27,11 +27,11 @@ struct token_usage {
 /* Returns the usage of a name in the map `all`, or NULL. */
 struct token_usage *usage_find(const struct map *all, const char *name);
 /* Returns the usage of a name in `all`. A missing one is moved there from `previous`, which may be NULL, or else
- * created. Returns NULL if out of memory. */
+ * created. */
 struct token_usage *usage_keep(struct map *all, struct map *previous, const char *name);
 /* Frees the map, which may be zeroed, and its entries. */
 void usage_free_all(struct map *all);
-/* Records a request from `address`, unless memory runs out. */
+/* Records a request from `address`. */
 void usage_note(struct token_usage *u, const char *address, uint64_t mono_ms);
 
 #endif

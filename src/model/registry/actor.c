@@ -1,8 +1,9 @@
 #include "model/registry/actor.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
+
+#include "base/xalloc.h"
 
 const char *actor_token(const struct actor *a)
 {
@@ -16,9 +17,8 @@ bool actor_is_named(const struct actor *a)
 
 struct actor *actor_copy(const struct actor *a)
 {
-    struct actor *copy = malloc(sizeof(*copy));
-    if (copy != NULL)
-        *copy = *a;
+    struct actor *copy = xmalloc(sizeof(*copy));
+    *copy = *a;
     return copy;
 }
 

@@ -23,7 +23,7 @@ struct actor {
 const char *actor_token(const struct actor *a);
 /* Returns whether a token tells the actor, which may be NULL, from other clients. On an open server, none does. */
 bool actor_is_named(const struct actor *a);
-/* Returns a copy for the caller to free, or NULL if out of memory. */
+/* Returns a copy for the caller to free. */
 struct actor *actor_copy(const struct actor *a);
 /* Formats "TOKEN CLIENT INTERFACE", the form in etcd, between nodes and in the changelog. Returns `out`, or NULL if `a`
  * is NULL. */

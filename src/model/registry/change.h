@@ -1,4 +1,4 @@
-/* Revisions, and the EFFECT_CHANGE that reports each change. The caller reserves the effects. */
+/* Revisions, and the EFFECT_CHANGE that reports each change. */
 #ifndef MODEL_REGISTRY_CHANGE_H
 #define MODEL_REGISTRY_CHANGE_H
 

@@ -50,11 +50,10 @@ static inline bool change_shows_check_tags(const struct change *c)
 struct changelog;
 
 /* Creates a changelog that starts after `first_revision`. It keeps the newest max(cap, 1) changes, and up to as many
- * older ones, but no more of those than CHANGELOG_OLDER_MAX. Returns 0 or ERR_NOMEM. */
-int changelog_new(uint32_t cap, uint64_t first_revision, struct changelog **out) MUST_CHECK;
+ * older ones, but no more of those than CHANGELOG_OLDER_MAX. */
+struct changelog *changelog_new(uint32_t cap, uint64_t first_revision);
 void changelog_free(struct changelog *c); /* Accepts NULL. */
-/* Records an EFFECT_SETTING or the EFFECT_CHANGE of an instance, and ignores other effects. If memory runs out, the
- * changelog is cleared, so that readers resynchronize from a snapshot instead of silently missing a change. */
+/* Records an EFFECT_SETTING or the EFFECT_CHANGE of an instance, and ignores other effects. */
 void changelog_record(struct changelog *c, const struct effect *x, uint64_t wall_us);
 /* Clears the changelog. Readers that have not reached `revision` must resynchronize from a snapshot. */
 void changelog_reset(struct changelog *c, uint64_t revision);

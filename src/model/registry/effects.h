@@ -99,6 +99,8 @@ struct effects {
 void effects_init(struct effects *x);
 void effects_clear(struct effects *x); /* Empties the vector but keeps its memory, which effects_fini frees. */
 void effects_fini(struct effects *x);
+/* Appends an effect and returns it. Only its type is set. This may move the earlier effects. */
+struct effect *effects_add(struct effects *x, enum effect_type type);
 /* Frees message blocks that the caller detached from a vector (by setting `texts` to NULL) to extend their lifetime. */
 void effect_texts_free(struct effect_texts *t);
 

@@ -53,7 +53,7 @@ struct last_heard {
 
 struct kept_instance { /* An instance with a RENEW_TIMEOUT has one even without a KEEPER. */
     struct instance *instance;
-    struct host_client *client; /* NULL if the instance has none, or memory ran out. */
+    struct host_client *client; /* NULL if the instance has none. */
     struct list in_client;
     struct last_heard heard;
     struct host_claim *claim; /* To the name of its host (host_name.h), or NULL. */

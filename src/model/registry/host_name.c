@@ -9,6 +9,7 @@
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "model/registry/private.h"
 
 #define INVITED    "host-" /* The prefix of an invitation's tokens; see cli/setup/tokens.sh. */
@@ -233,7 +234,7 @@ static bool is_flooded_by_token(const struct registry *r, const struct host_clai
     return n_own >= FLOOD_MAX;
 }
 
-/* Returns the record of a claim, which is created if necessary, or NULL in a flood or if memory runs out. */
+/* Returns the record of a claim, which is created if necessary, or NULL in a flood. */
 static struct host_claim *claim_get(struct registry *r, const struct host_claim *stated)
 {
     char invited[AUTHOR_SIZE];
@@ -243,9 +244,9 @@ static struct host_claim *claim_get(struct registry *r, const struct host_claim 
         if (compare_hosts(c, stated) == 0 && c->rank == stated->rank && strcmp(c->source, stated->source) == 0)
             return c;
     }
-    struct host_claim *c = is_flooded_by_token(r, stated) ? NULL : malloc(sizeof(*c));
-    if (c == NULL)
+    if (is_flooded_by_token(r, stated))
         return NULL;
+    struct host_claim *c = xmalloc(sizeof(*c));
     *c = *stated;
     list_init(&c->changed);
     map_insert(&r->hosts.by_invitation, &c->node, text_hash(r, invitation_for(name, invited)));

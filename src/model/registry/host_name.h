@@ -47,7 +47,7 @@ const struct host_claim *registry_changed_claim(const struct registry *r);
 void registry_pop_changed_claim(struct registry *r);               /* Frees that claim if it has no instance. */
 void registry_review_name(struct registry *r, const char *folded); /* Makes the claims to a name count as changed. */
 
-/* The rest is for the registry. If memory runs out, an instance claims nothing until its next change. */
+/* The rest is for the registry. */
 void host_claim_update(struct registry *r, const struct instance *i);
 void host_claims_review_token(struct registry *r, const char *token);
 void host_claims_fini(struct registry *r);

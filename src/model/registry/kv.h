@@ -34,7 +34,7 @@ void kv_init(struct kv *k);
 void kv_fini(struct kv *k);
 /* Frees all entries. The map remains usable. */
 void kv_clear(struct kv *k);
-/* Stores a copy of the value. Returns ERR_BADARG for an invalid length, or ERR_NOMEM; the map is then unchanged. */
+/* Stores a copy of the value. Returns ERR_BADARG for an invalid length; the map is then unchanged. */
 int kv_set(struct kv *k, const char *key, const void *value, size_t len) MUST_CHECK;
 struct kv_entry *kv_find(const struct kv *k, const char *key); /* Returns NULL if the key is absent. */
 /* Removes and frees an entry. */

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/xalloc.h"
 #include "model/registry/entry.h"
 #include "model/registry/private.h"
 
@@ -69,18 +70,14 @@ void reserved_free(struct map *names)
     map_fini(names);
 }
 
-int reserved_make(const struct registry *r, const char *const *names, size_t n, struct map *out)
+void reserved_set(struct registry *r, const char *const *names, size_t n)
 {
-    *out = (struct map){.len = 0};
+    reserved_free(&r->reserved);
+    r->reserved = (struct map){.len = 0};
     for (size_t i = 0; i < n; i++) {
         size_t len = strlen(names[i]);
-        struct reserved_name *one = calloc(1, sizeof(*one) + len + 1);
-        if (one == NULL) {
-            reserved_free(out);
-            return ERR_NOMEM;
-        }
+        struct reserved_name *one = xcalloc(1, sizeof(*one) + len + 1);
         label_fold(names[i], one->folded);
-        map_insert(out, &one->node, name_hash(r, one->folded, len));
+        map_insert(&r->reserved, &one->node, name_hash(r, one->folded, len));
     }
-    return 0;
 }

@@ -31,8 +31,8 @@ bool is_reserved(const struct registry *r, const char *service, const char *id);
 /* Returns ERR_BADARG if a name is reserved, or if the service name ends in a served domain. */
 int check_name_conflicts(const struct registry *r, const struct entry *e, const struct instance_spec *spec,
                          struct err *x) MUST_CHECK;
-/* Initializes `out` as a map of the normalized names. On ERR_NOMEM nothing remains allocated. */
-int reserved_make(const struct registry *r, const char *const *names, size_t n, struct map *out) MUST_CHECK;
+/* Replaces the reserved names. */
+void reserved_set(struct registry *r, const char *const *names, size_t n);
 void reserved_free(struct map *names); /* Frees the map and its entries. */
 
 #endif

@@ -81,7 +81,7 @@ enum event_type {
     EVENT_TIME,         /* Processes the timers that are due. */
     EVENT_OVERLAY,      /* Overrides an instance's state on this node, until the next write of the instance. */
     EVENT_STAND_IN,     /* Starts or stops running the checks of an instance that another node owns. */
-    EVENT_RESOLVED,     /* New addresses for an instance's host name. Resubmit after ERR_NOMEM. */
+    EVENT_RESOLVED,     /* New addresses for an instance's host name. */
 };
 
 struct event {
@@ -144,11 +144,10 @@ struct check_result instance_probe_result(const struct instance *i, const struct
 
 /* ── the registry ── */
 
-/* Creates an empty registry, or returns ERR_NOMEM. `policy` applies to services without a configuration section.
- * Revisions continue from `first_revision` (Unix time in microseconds for the memory store). `key` seeds name
- * hashing. */
-int registry_new(const struct registry_options *o, const struct service_policy *policy, uint64_t first_revision,
-                 uint64_t key, uint64_t now_ms, struct registry **out) MUST_CHECK;
+/* Creates an empty registry. `policy` applies to services without a configuration section. Revisions continue from
+ * `first_revision` (Unix time in microseconds for the memory store). `key` seeds name hashing. */
+struct registry *registry_new(const struct registry_options *o, const struct service_policy *policy,
+                              uint64_t first_revision, uint64_t key, uint64_t now_ms);
 /* Frees the registry, including pending operations. Accepts NULL. */
 void registry_free(struct registry *r);
 /* Sets the extra time before the owning node of a cluster expires a lease. It applies from each lease's next start. */
@@ -177,11 +176,8 @@ void registry_set_nodes(struct registry *r, const struct node_list *nodes);
 bool registry_may_use(const struct registry *r, enum feature feature); /* See nodes_may_use. */
 
 /* Processes one event and appends its effects to `out`, which the caller clears. Each event with a nonzero request ID
- * gets exactly one EFFECT_REPLY; an invalid request gets an error reply and does not fail the step.
- *
- * Returns 0, or ERR_NOMEM without changes or effects. The caller must then reply to a request itself, and must resubmit
- * EVENT_STORE and EVENT_TIME later. */
-int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
+ * gets exactly one EFFECT_REPLY; an invalid request gets an error reply. */
+void registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out);
 
 /* Prefetches the instances for a batch of renewals that the caller is about to submit. A large registry does not fit in
  * the CPU cache, and this lets the cache misses overlap. */
@@ -193,14 +189,14 @@ uint64_t registry_next_ms(const struct registry *r);
 uint64_t registry_revision(const struct registry *r);
 
 /* Restores a stored record before the first step, without advancing the revision. An instance gets a full lease. It
- * keeps its grade and its check tags; if it is down, its checks start over. A re-registration
- * block resumes, capped at lease_max_ms. Returns ERR_BADARG for an invalid name, an empty record or a duplicate ID,
- * ERR_FORMAT for an invalid setting, or ERR_NOMEM. */
+ * keeps its grade and its check tags; if it is down, its checks start over. A re-registration block resumes, capped at
+ * lease_max_ms. Returns ERR_BADARG for an invalid name, an empty record or a duplicate ID, or ERR_FORMAT for an invalid
+ * setting. */
 int registry_restore(struct registry *r, const struct store_record *rec, uint64_t now_ms,
                      struct effects *out) MUST_CHECK;
 
 /* Restores the saved health of a static instance, by the rules of registry_restore. Call it at startup after loading
- * the service files. Returns ERR_NOTFOUND if no file defines the instance, or ERR_NOMEM. */
+ * the service files. Returns ERR_NOTFOUND if no file defines the instance. */
 int registry_restore_health(struct registry *r, const struct store_record *rec, uint64_t now_ms,
                             struct effects *out) MUST_CHECK;
 
@@ -211,9 +207,9 @@ int registry_save(const struct registry *r, uint64_t now_ms, store_op_fn *each, 
 /* Like registry_save, but only for the expiries and health changes that a standalone store has failed to write. */
 int registry_save_failed(const struct registry *r, store_op_fn *each, void *arg) MUST_CHECK;
 /* Shortens a restored lease to at most `left_ms`. Ignores unknown instances, and silent ones, whose rest is only the
- * latest extension and may end before this process has evidence for the next. Returns 0 or ERR_NOMEM. */
-int registry_shorten(struct registry *r, const char *service, const char *id, uint64_t left_ms, uint64_t now_ms,
-                     struct effects *out) MUST_CHECK;
+ * latest extension and may end before this process has evidence for the next. */
+void registry_shorten(struct registry *r, const char *service, const char *id, uint64_t left_ms, uint64_t now_ms,
+                      struct effects *out);
 /* Returns true if no store operation is in flight. */
 bool registry_is_idle(const struct registry *r);
 
@@ -223,26 +219,24 @@ struct service_section {
     struct service_policy policy;
 };
 /* Applies the configuration at startup or on reload, and appends CHANGE_POLICY for each affected service. Services
- * without a section use `defaults`. On ERR_BADARG (an invalid name) or ERR_NOMEM, nothing changes. */
+ * without a section use `defaults`. On ERR_BADARG (an invalid name), nothing changes. */
 int registry_configure(struct registry *r, const struct registry_options *o, const struct service_policy *defaults,
                        const struct service_section *sections, size_t n_sections, uint64_t now_ms,
                        struct effects *out) MUST_CHECK;
 /* Replaces the set of names reserved by zone files, relative to the domain ("ns", "id.web", "_http._tcp.web"). REGISTER
  * rejects these names, and existing services that match are hidden (CHANGE_POLICY). A name with a dot in front is a
- * served domain, in which a new service name must not end. Returns 0 or ERR_NOMEM. */
-int registry_reserve(struct registry *r, const char *const *names, size_t n, uint64_t now_ms,
-                     struct effects *out) MUST_CHECK;
+ * served domain, in which a new service name must not end. */
+void registry_reserve(struct registry *r, const char *const *names, size_t n, uint64_t now_ms, struct effects *out);
 
 /* Adds or replaces a static instance, which a service file or an imported etcd key defines. It is permanent, is not
  * stored, and ignores `remove=`. Clients cannot change or deregister it, and an existing registration of its ID is
  * first deleted from the store. `spec` must have no lease. Returns 0, or ERR_BADARG or ERR_LIMIT, which leave any
- * earlier definition in place. After ERR_NOMEM, retry the call; the change may also complete later without one. */
+ * earlier definition in place. */
 int registry_add_static(struct registry *r, const char *service, struct instance_spec *spec, const char *file,
                         uint64_t now_ms, struct effects *out, struct err *e) MUST_CHECK;
-/* Removes the definition of a static instance, and the instance with it. Returns 0, even if there is no such instance,
- * or ERR_NOMEM. */
-int registry_remove_static(struct registry *r, const char *service, const char *id, uint64_t now_ms,
-                           struct effects *out) MUST_CHECK;
+/* Removes the definition of a static instance, and the instance with it. Ignores an unknown instance. */
+void registry_remove_static(struct registry *r, const char *service, const char *id, uint64_t now_ms,
+                            struct effects *out);
 /* While many definitions change in steps, any of them may be about to be removed. A REGISTER of a static instance then
  * fails with ERR_UNAVAILABLE, because accepting it as a renewal could lose it. */
 void registry_set_changing_static(struct registry *r, bool is_changing);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/xalloc.h"
 
 struct resolved {
     struct map_node node; /* In registry->resolved, keyed by entry. */
@@ -37,29 +38,17 @@ struct address_set *registry_addresses(const struct registry *r, const struct in
     return x->addresses;
 }
 
-static int find_or_create(struct registry *r, const struct entry *e, struct resolved **out)
+void resolved_set(struct registry *r, const struct entry *e, struct address_set *addresses)
 {
-    *out = find(r, e);
-    if (*out != NULL)
-        return 0;
-    *out = calloc(1, sizeof(**out));
-    if (*out == NULL)
-        return ERR_NOMEM;
-    (*out)->entry = e;
-    map_insert(&r->resolved, &(*out)->node, hash_of(r, e));
-    return 0;
-}
-
-int resolved_set(struct registry *r, const struct entry *e, struct address_set *addresses)
-{
-    struct resolved *x;
-    int rc = find_or_create(r, e, &x);
-    if (rc != 0)
-        return rc;
+    struct resolved *x = find(r, e);
+    if (x == NULL) {
+        x = xcalloc(1, sizeof(*x));
+        x->entry = e;
+        map_insert(&r->resolved, &x->node, hash_of(r, e));
+    }
     struct address_set *old = x->addresses;
     x->addresses = address_set_ref(addresses);
     address_set_unref(old);
-    return 0;
 }
 
 void resolved_forget(struct registry *r, const struct entry *e)

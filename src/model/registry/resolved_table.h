@@ -4,8 +4,8 @@
 
 #include "model/registry/entry.h"
 
-/* Gives the entry a reference to `addresses`, which may be NULL. Returns 0, or ERR_NOMEM without changes. */
-int resolved_set(struct registry *r, const struct entry *e, struct address_set *addresses) MUST_CHECK;
+/* Gives the entry a reference to `addresses`, which may be NULL. */
+void resolved_set(struct registry *r, const struct entry *e, struct address_set *addresses);
 void resolved_forget(struct registry *r, const struct entry *e); /* Accepts an entry that has no addresses. */
 /* Frees all resolved addresses at shutdown. */
 void resolved_free(struct registry *r);

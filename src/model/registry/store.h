@@ -274,14 +274,14 @@ struct store_vtable {
     /* Calls `each` for every record at startup, except expired re-registration blocks. Settings come first. Stops at
      * the first nonzero result and returns it. */
     int (*load)(struct store *s, store_record_fn *each, void *arg, struct err *e);
-    /* Queues an operation without blocking. After ERR_UNAVAILABLE or ERR_NOMEM, `poll` returns no result for it. */
+    /* Queues an operation without blocking. After ERR_UNAVAILABLE, `poll` returns no result for it. */
     int (*submit)(struct store *s, const struct store_op *op);
     /* Writes up to `cap` updates to `out` and returns their number. */
     size_t (*poll)(struct store *s, struct store_update *out, size_t cap);
     void (*status)(struct store *s, struct store_status *out); /* Optional; may be NULL. */
     /* Sets a value in the auxiliary key-value state, or deletes it if `len` is 0. Does not block or produce an update.
      * The value becomes durable with the next commit; after a failure the store retries with the latest value of each
-     * key. Returns ERR_BADARG if too long, ERR_UNAVAILABLE if another node is the leader, or ERR_NOMEM, and then stores
+     * key. Returns ERR_BADARG if too long, or ERR_UNAVAILABLE if another node is the leader, and then stores
      * nothing. */
     int (*kv_put)(struct store *s, const char *key, const void *value, size_t len);
     /* Calls `each` for all key-value state, in no order. A key may recur with a newer value, and a length of 0 means

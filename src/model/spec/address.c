@@ -10,6 +10,7 @@
 #include "base/array.h"
 #include "base/text/ascii.h"
 #include "base/text/number.h"
+#include "base/xalloc.h"
 
 #define LABEL_MAX 63
 
@@ -197,9 +198,7 @@ struct address_set *address_set_new(const struct address_set *from)
 {
     size_t v4_size = from->n_v4 * sizeof(from->v4[0]);
     size_t v6_size = from->n_v6 * sizeof(from->v6[0]);
-    struct address_set *set = malloc(sizeof(*set) + v4_size + v6_size);
-    if (set == NULL)
-        return NULL;
+    struct address_set *set = xmalloc(sizeof(*set) + v4_size + v6_size);
     uint8_t *v4 = (uint8_t *)(set + 1);
     uint8_t *v6 = v4 + v4_size;
     *set = *from;

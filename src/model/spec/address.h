@@ -64,8 +64,7 @@ struct address_set {
     bool is_service; /* The addresses are those of a service's instances, not those of one host. */
 };
 
-/* Returns a copy of `from` with one reference, or NULL if out of memory. The copy has its own addresses, which are
- * sorted and distinct. */
+/* Returns a copy of `from` with one reference. The copy has its own addresses, which are sorted and distinct. */
 struct address_set *address_set_new(const struct address_set *from);
 struct address_set *address_set_ref(struct address_set *set); /* Returns `set`, which may be NULL. */
 void address_set_unref(struct address_set *set);              /* Accepts NULL. */

@@ -15,6 +15,7 @@
 #include "base/text/ascii.h"
 #include "base/text/number.h"
 #include "base/text/quote.h"
+#include "base/xalloc.h"
 #include "model/spec/address.h"
 #include "model/spec/spec.h"
 
@@ -745,9 +746,7 @@ int check_verify_target(const struct check_spec *s, bool has_instance_port, stru
 
 int check_spec_new(const char *text, struct check_spec **out, struct err *e)
 {
-    struct check_spec *spec = malloc(sizeof(*spec) + check_strings_size(text));
-    if (spec == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct check_spec *spec = xmalloc(sizeof(*spec) + check_strings_size(text));
     int rc = check_spec_parse(text, (char *)(spec + 1), spec, e);
     if (rc == 0)
         rc = check_verify_target(spec, true, e);

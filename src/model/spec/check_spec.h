@@ -100,7 +100,7 @@ int check_spec_parse(const char *text, char *storage, struct check_spec *out, st
  * part of parsing, because clients parse the redacted checks of a listing. */
 int check_verify_target(const struct check_spec *s, bool has_instance_port, struct err *e) MUST_CHECK;
 
-/* Parses a spec into one block, which the caller frees, and verifies its host. May also return ERR_NOMEM. */
+/* Parses a spec into one block, which the caller frees, and verifies its host. */
 int check_spec_new(const char *text, struct check_spec **out, struct err *e) MUST_CHECK;
 
 /* Finds the next option `key` after the word at *cursor, which starts at a spec's text, and decodes its value as a

@@ -141,11 +141,7 @@ int spec_edit(const struct instance_spec *d, spec_edit_fn *edit, const void *arg
                             .lease_ms = d->lease_ms};
     spec_text_write(d, &attributes);
     buf_putc(&attributes, '\0');
-    int rc;
-    if (attributes.failed)
-        rc = err_set_code(e, ERR_NOMEM);
-    else
-        rc = spec_text_read(&text, (char *)attributes.data, &in, e);
+    int rc = spec_text_read(&text, (char *)attributes.data, &in, e);
     if (rc == 0) {
         edit(&in, arg);
         rc = spec_new(&in, &unlimited, out, e);
@@ -160,18 +156,17 @@ static void set_check_tags(struct spec_input *in, const void *tags)
     in->check_tags = tags;
 }
 
-int spec_copy_with_check_tags(const struct instance_spec *d, const char *tags, struct instance_spec **out)
+struct instance_spec *spec_copy_with_check_tags(const struct instance_spec *d, const char *tags)
 {
-    return spec_edit(d, set_check_tags, tags, out, NULL);
+    struct instance_spec *copy;
+    int rc = spec_edit(d, set_check_tags, tags, &copy, NULL);
+    must(rc == 0);
+    return copy;
 }
 
-int spec_with_check_tags(struct instance_spec *d, const char *tags, struct instance_spec **out)
+struct instance_spec *spec_with_check_tags(struct instance_spec *d, const char *tags)
 {
-    if (spec_check_tags_are(d, tags)) {
-        *out = spec_ref(d);
-        return 0;
-    }
-    return spec_copy_with_check_tags(d, tags, out);
+    return spec_check_tags_are(d, tags) ? spec_ref(d) : spec_copy_with_check_tags(d, tags);
 }
 
 static void set_address(struct spec_input *in, const void *address)

@@ -13,6 +13,7 @@
 #include "base/must.h"
 #include "base/text/host_port.h"
 #include "base/text/number.h"
+#include "base/xalloc.h"
 
 /* The mandatory fields of a spec. They are parsed first, because the length of the ID affects the allocation size. */
 struct spec_head {
@@ -511,13 +512,13 @@ static size_t aligned(size_t size)
     return (size + 7) & ~(size_t)7;
 }
 
-/* Allocates the block for a spec, copies the fixed part `h` into it, and sets up `f` for filling in the rest. Returns 0
- * or ERR_NOMEM. The block has this layout:
+/* Allocates the block for a spec, copies the fixed part `h` into it, and sets up `f` for filling in the rest. The block
+ * has this layout:
  *
  *     spec, id | more | extra | checks | metadata | addresses | tags | ports | strings
  *
  * Alignment decreases, so there is no padding. If `more` would be empty, the block ends with the ID. */
-static int allocate_block(struct spec_builder *f, const struct spec_head *h, const struct spec_input *in)
+static void allocate_block(struct spec_builder *f, const struct spec_head *h, const struct spec_input *in)
 {
     size_t fixed_size = offsetof(struct instance_spec, id) + strlen(h->fixed.d.id) + 1;
     bool has_extra = h->present != 0 || in->n_region_addresses > 0;
@@ -536,9 +537,7 @@ static int allocate_block(struct spec_builder *f, const struct spec_head *h, con
     size_t block_size = size;
     if (!has_more)
         block_size = MAX(fixed_size, sizeof(*f->d));
-    char *block = calloc(1, block_size);
-    if (block == NULL)
-        return ERR_NOMEM;
+    char *block = xcalloc(1, block_size);
     *f = (struct spec_builder){.in = in,
                                .d = (struct instance_spec *)(void *)block,
                                .checks = (struct check_spec *)(void *)(block + checks),
@@ -550,7 +549,7 @@ static int allocate_block(struct spec_builder *f, const struct spec_head *h, con
                                .end = block + size};
     memcpy(block, h->fixed.storage, fixed_size);
     if (!has_more)
-        return 0;
+        return;
     struct spec_more *more = (struct spec_more *)(void *)(block + aligned(fixed_size));
     *more = (struct spec_more){.tags = f->tags, .meta = f->meta, .ports = f->ports, .checks = f->checks};
     if (f->d->has_host)
@@ -563,7 +562,6 @@ static int allocate_block(struct spec_builder *f, const struct spec_head *h, con
         f->extra = (struct spec_extra *)(void *)(block + extra);
         *f->extra = (struct spec_extra){.addresses = f->region_addresses, .present = h->present};
     }
-    return 0;
 }
 
 static int build(const struct spec_input *in, const struct spec_limits *limits, struct instance_spec **out,
@@ -576,9 +574,7 @@ static int build(const struct spec_input *in, const struct spec_limits *limits, 
         rc = parse_head(&h, in, e);
     if (rc != 0)
         return rc;
-    rc = allocate_block(&f, &h, in);
-    if (rc != 0)
-        return err_set(e, rc, "out of memory");
+    allocate_block(&f, &h, in);
     rc = fill_tags(&f, e);
     if (rc == 0)
         rc = fill_check_tags(&f, e);
@@ -614,9 +610,7 @@ int spec_new(const struct spec_input *in, const struct spec_limits *limits, stru
 {
     if (!needs_main_udp_port(in))
         return build(in, limits, out, e);
-    struct port_input *ports = calloc(in->n_ports + 1, sizeof(*ports));
-    if (ports == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+    struct port_input *ports = xcalloc(in->n_ports + 1, sizeof(*ports));
     for (size_t i = 0; i < in->n_ports; i++)
         ports[i] = in->ports[i];
     struct spec_input extended = *in;

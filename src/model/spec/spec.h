@@ -150,8 +150,7 @@ struct spec_limits {
 /* The limits for new instances, whatever interface they arrive on. rollcall-protocol(7) documents them. */
 extern const struct spec_limits spec_default_limits;
 
-/* Validates `in` and builds a spec. The caller owns its one reference. Returns 0, ERR_BADARG, ERR_LIMIT or
- * ERR_NOMEM. */
+/* Validates `in` and builds a spec. The caller owns its one reference. Returns 0, ERR_BADARG or ERR_LIMIT. */
 int spec_new(const struct spec_input *in, const struct spec_limits *limits, struct instance_spec **out,
              struct err *e) MUST_CHECK;
 /* Builds a copy of `d` with another address and no check tags. The caller owns it. Errors are those of spec_new. */
@@ -244,11 +243,11 @@ void check_tags_borrow(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d
                        const char *tag);
 /* Returns ERR_BADARG if a check's tag has another source too, or ERR_LIMIT if the tags of all checks are too long. */
 int spec_verify_tag_checks(const struct instance_spec *d, struct err *e) MUST_CHECK;
-/* Gives the caller a reference to a spec that equals `d` and has these check tags. Returns 0, ERR_BADARG or
- * ERR_NOMEM. */
-int spec_with_check_tags(struct instance_spec *d, const char *tags, struct instance_spec **out) MUST_CHECK;
+/* Returns a reference to a spec that equals `d` and has these check tags, which must come from check_tags_add and
+ * check_tags_borrow. `d` must not have been built with skips_targets. */
+struct instance_spec *spec_with_check_tags(struct instance_spec *d, const char *tags);
 /* The same, but the spec is always a new one. */
-int spec_copy_with_check_tags(const struct instance_spec *d, const char *tags, struct instance_spec **out) MUST_CHECK;
+struct instance_spec *spec_copy_with_check_tags(const struct instance_spec *d, const char *tags);
 /* Returns whether any check affects health. `fallback` applies if `d` has no checks, and may be NULL. */
 bool spec_has_health_check(const struct instance_spec *d, const struct check_spec *fallback);
 /* Like spec_has_health_check, but disregards delegated checks and the port probe of a silent instance. */

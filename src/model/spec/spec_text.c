@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/xalloc.h"
+
 static void write_escaped(struct buf *out, const char *s)
 {
     for (; *s != '\0'; s++)
@@ -47,23 +49,24 @@ void spec_text_write(const struct instance_spec *d, struct buf *out)
 
 /* ── parsing ── */
 
-/* Makes each list large enough for one item from every line of `text`. Returns 0 or ERR_NOMEM. */
-static int reserve(struct spec_text *t, const char *text)
+#define LINES_MAX 65536 /* Far more than any instance has. Each line takes 64 bytes of scratch memory. */
+
+/* Makes each list large enough for one item from every line of `text`. Returns ERR_FORMAT if there are too many. */
+static int reserve(struct spec_text *t, const char *text, struct err *e)
 {
     size_t n = 1;
     for (const char *at = strchr(text, '\n'); at != NULL; at = strchr(at + 1, '\n'))
         n++;
+    if (n > LINES_MAX)
+        return err_set(e, ERR_FORMAT, "more than %d attributes", LINES_MAX);
     if (n <= t->cap)
         return 0;
     spec_text_fini(t);
-    t->lists.tags = malloc(n * sizeof(char *));
-    t->lists.checks = malloc(n * sizeof(char *));
-    t->lists.meta = malloc(n * sizeof(*t->lists.meta));
-    t->lists.ports = malloc(n * sizeof(*t->lists.ports));
-    t->lists.region_addresses = malloc(n * sizeof(*t->lists.region_addresses));
-    if (t->lists.tags == NULL || t->lists.checks == NULL || t->lists.meta == NULL || t->lists.ports == NULL ||
-        t->lists.region_addresses == NULL)
-        return ERR_NOMEM;
+    t->lists.tags = xmalloc(n * sizeof(char *));
+    t->lists.checks = xmalloc(n * sizeof(char *));
+    t->lists.meta = xmalloc(n * sizeof(*t->lists.meta));
+    t->lists.ports = xmalloc(n * sizeof(*t->lists.ports));
+    t->lists.region_addresses = xmalloc(n * sizeof(*t->lists.region_addresses));
     t->cap = n;
     return 0;
 }
@@ -126,9 +129,9 @@ static bool read_line(struct spec_text *t, char *line, struct spec_input *in)
 
 int spec_text_read(struct spec_text *t, char *text, struct spec_input *in, struct err *e)
 {
-    int rc = reserve(t, text);
+    int rc = reserve(t, text, e);
     if (rc != 0)
-        return err_set(e, rc, "out of memory");
+        return rc;
     /* Clear the attributes that the text format holds. The weight and priority, which have a `member`, stay. */
     in->n_tags = in->n_checks = in->n_meta = in->n_ports = in->n_region_addresses = 0;
     ATTRIBUTE_FOREACH (id)

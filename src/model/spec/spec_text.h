@@ -29,7 +29,7 @@ struct spec_text {
     size_t cap; /* Capacity of each list. */
 };
 /* Parses `text` in place and sets the optional attributes of `in`, which then point into `text` and `t`. The values are
- * validated later, by spec_new. Returns 0, ERR_FORMAT or ERR_NOMEM. */
+ * validated later, by spec_new. Returns 0 or ERR_FORMAT. */
 int spec_text_read(struct spec_text *t, char *text, struct spec_input *in, struct err *e) MUST_CHECK;
 void spec_text_fini(struct spec_text *t);
 

@@ -51,19 +51,13 @@ static bool is_apex_question(const struct response *resp, const struct snapshot_
 }
 
 /* Responds for a node that has neither the queried type nor a CNAME: normally NODATA, but NXDOMAIN if on_empty asks for
- * it, HINFO for an ANY query, and SERVFAIL if the template could not be built. `tmpl` is NULL for an empty
- * non-terminal. If the client may recurse, the forwarder takes over for a reverse name out of zone, and for the DS
- * records of an apex, which belong to the parent zone (RFC 4035 section 3.1.4.1). */
+ * it, and HINFO for an ANY query. `tmpl` is NULL for an empty non-terminal. If the client may recurse, the forwarder
+ * takes over for a reverse name out of zone, and for the DS records of an apex, which belong to the parent zone
+ * (RFC 4035 section 3.1.4.1). */
 __attribute__((noinline)) static void put_no_match(struct response *resp, const struct response_template *tmpl,
                                                    size_t name_at)
 {
     const struct snapshot_domain *d = response_domain(resp);
-    if (tmpl == &template_registered) { /* There was no memory to build the template. */
-        resp->rcode = DNS_SERVFAIL;
-        resp->flags &= (uint16_t)~DNS_AA;
-        counter_add(&resp->reader->counters.servfail, 1);
-        return;
-    }
     if (d == NULL) /* A reverse name out of zone, for which an upstream may have other records. */
         response_forward_partial(resp);
     if (resp->q->type == DNS_ANY && tmpl != NULL && tmpl->has_records) {

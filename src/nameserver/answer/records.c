@@ -51,7 +51,7 @@ static size_t records_to_fill_response(const struct rrset_builder *b, bool is_tc
 
 /* Adds the RRset of the members that pass the filter or, if they are too many, of a subset of them called a window.
  * Members may share addresses, so the RRset is rebuilt with a larger window until it has enough records. Returns the
- * RRset, and describes the window in `extent`. Errors are sticky in b->source. */
+ * RRset, and describes the window in `extent`. */
 static struct template_set_source *add_sampled_set(struct rrset_builder *b, struct member_filter filter, bool is_tcp,
                                                    struct records_extent *extent)
 {
@@ -72,12 +72,10 @@ static struct template_set_source *add_sampled_set(struct rrset_builder *b, stru
     const struct member_window previous = extent->window;
     for (;;) {
         struct member_sample sample;
-        int rc = window_gather(b->reader, &request, &extent->window, &sample);
+        window_gather(b->reader, &request, &extent->window, &sample);
         struct template_set_source *set = rrset_add(b, &sample);
-        if (rc != 0)
-            b->source->failed = true;
         bool has_enough = b->has_all_active || set->n >= n_required;
-        if (!sample.is_partial || has_enough || b->source->failed) {
+        if (!sample.is_partial || has_enough) {
             extent->window.is_udp_only = !is_tcp && is_limited_by_size;
             extent->is_partial = sample.is_partial;
             extent->n_members = sample.n;

@@ -12,8 +12,7 @@ struct records_extent {
     size_t n_scanned;            /* Length of the list that was scanned for them, or 0 if none was. */
 };
 
-/* Fills the reader's template source for the name in resp->q. Errors are sticky in the source and are reported by
- * template_new. Apart from `window`, `*extent` must be zero. */
+/* Fills the reader's template source for the name in resp->q. Apart from `window`, `*extent` must be zero. */
 void records_fill(const struct response *resp, const struct selection *sel, uint16_t type,
                   struct records_extent *extent);
 

@@ -10,6 +10,7 @@
 
 #include "base/hash.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 
 #define ROWS      4096 /* 256 KB in total; pages are touched only when used. */
 #define WAYS      4
@@ -31,16 +32,13 @@ struct rrl {
     struct rrl_bucket rows[ROWS][WAYS];
 };
 
-int rrl_new(uint64_t key, struct rrl_networks *limited, struct rrl **out)
+struct rrl *rrl_new(uint64_t key, struct rrl_networks *limited)
 {
-    struct rrl *l = calloc(1, sizeof(*l));
-    if (l == NULL)
-        return ERR_NOMEM;
+    struct rrl *l = xcalloc(1, sizeof(*l));
     l->key = key;
     l->cost_ns = SECOND;
     l->limited = limited;
-    *out = l;
-    return 0;
+    return l;
 }
 
 void rrl_free(struct rrl *l)

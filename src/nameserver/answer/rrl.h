@@ -11,8 +11,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/err.h"
-
 #define RRL_NETWORKS_MAX 16 /* Maximum number of rate-limited networks tracked for logging. */
 #define RRL_TEXT_MAX     32 /* Buffer size for a string such as "2001:db8:ffff:ff00::/56". */
 
@@ -32,8 +30,8 @@ char *rrl_network_text(uint64_t network, char out[RRL_TEXT_MAX]);
 
 struct rrl;
 
-/* Creates a limiter. The hash `key` must be unpredictable; `limited` is borrowed. Returns 0 or ERR_NOMEM. */
-int rrl_new(uint64_t key, struct rrl_networks *limited, struct rrl **out) MUST_CHECK;
+/* Creates a limiter. The hash `key` must be unpredictable; `limited` is borrowed. */
+struct rrl *rrl_new(uint64_t key, struct rrl_networks *limited);
 void rrl_free(struct rrl *l); /* Accepts NULL. */
 /* Sets the responses allowed per second and network, which is also the burst size. `rate` must not be 0. */
 void rrl_set_rate(struct rrl *l, uint32_t rate);

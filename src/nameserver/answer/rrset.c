@@ -48,7 +48,7 @@ struct dedupe {
     size_t mask;
 };
 
-/* Makes an empty table for `n` addresses in the reader's scratch memory. `slots` is NULL if out of memory. */
+/* Makes an empty table for `n` addresses in the reader's scratch memory. */
 static struct dedupe dedupe_new(struct answer_reader *r, size_t n)
 {
     size_t cap = DEDUPE_SLOTS_MIN;
@@ -56,8 +56,7 @@ static struct dedupe dedupe_new(struct answer_reader *r, size_t n)
         cap *= 2;
     buf_reset(&r->scratch.dedupe);
     uint32_t *slots = (void *)buf_reserve(&r->scratch.dedupe, cap * sizeof(*slots));
-    if (slots != NULL)
-        memset(slots, 0, cap * sizeof(*slots));
+    memset(slots, 0, cap * sizeof(*slots));
     return (struct dedupe){.slots = slots, .mask = cap - 1};
 }
 
@@ -153,10 +152,7 @@ static void add_addresses(struct rrset_builder *b, struct template_set_source *s
     if (n_hosts > 0)
         n_max = count_addresses(b, sample, addresses_per_host(n_hosts));
     const struct dedupe seen = dedupe_new(b->reader, n_max);
-    if (seen.slots == NULL)
-        s->failed = true;
-    if (!template_source_reserve(s, n_max, n_max * sizeof(struct balance_address)))
-        return;
+    template_source_reserve(s, n_max, n_max * sizeof(struct balance_address));
 
     uint16_t active_priority = 0; /* That of the first member that has an address of the type. */
     for (size_t i = 0; i < sample->n; i++) {
@@ -205,8 +201,6 @@ static void put_target(struct buf *out, const struct member *m, const char *id, 
     size_t service_len = strlen(service);
     size_t len_max = (1 + strlen(LABEL_ALL)) + (1 + id_len) + (1 + service_len) + apex->len;
     uint8_t *start = buf_reserve(out, len_max);
-    if (start == NULL)
-        return;
     uint8_t *at = start;
     bool may_be_reserved = id_len == strlen(LABEL_ALL) || id_len == strlen(LABEL_PEERS); /* Saves most calls. */
     if (is_taken || (may_be_reserved && label_is_reserved(id)))
@@ -242,8 +236,6 @@ static void add_srv_record(const struct rrset_builder *b, struct template_set_so
     if (a->n_v4 + a->n_v6 == 0)
         return; /* The host name is unresolved, and a target without an address is useless. */
     struct template_rr *rr = template_source_begin_rr(s);
-    if (rr == NULL)
-        return;
     rr->priority = m->priority;
     rr->weight = member_srv_weight(m);
     uint8_t head[SRV_FIXED] = {0};
@@ -261,17 +253,15 @@ static void add_srv_record(const struct rrset_builder *b, struct template_set_so
         template_source_add_extra(s, rr, DNS_AAAA, ttl_s, a->v6[i], sizeof(a->v6[i]));
 }
 
-/* Fills an SRV RRset with one record per member that has an address. Errors are sticky in b->source. */
+/* Fills an SRV RRset with one record per member that has an address. */
 static void add_srv(const struct rrset_builder *b, struct template_set_source *set, const struct member_sample *sample)
 {
     struct template_source *s = b->source;
     set->target_at = RR_FIXED + SRV_FIXED;
     size_t max = addresses_per_host(sample->n);
     max = MIN(max, SRV_ADDRESSES_MAX);
-    for (size_t i = 0; i < sample->n && !s->failed; i++)
+    for (size_t i = 0; i < sample->n; i++)
         add_srv_record(b, set, sample->members[i], max);
-    if (s->failed)
-        return;
     /* The weights in the RDATA are scaled together, so they can be written only now. */
     struct srv_weights all = {0};
     for (size_t i = 0; i < s->n_rrs; i++)
@@ -292,8 +282,6 @@ void rrset_add_pointers(const struct response *resp, struct template_source *s, 
         struct template_rr *rr = template_source_begin_rr(s);
         put_target(&s->bytes, m, m->target != NULL ? m->spec->id : NULL, list->upper_case, &domain->apex);
         template_source_end_rr(s, rr);
-        if (s->failed)
-            return;
         if (s->bytes.len + set->n * RR_FIXED > PTR_BYTES_MAX) {
             set->n--;
             return;

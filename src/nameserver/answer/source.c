@@ -30,20 +30,17 @@ static uint64_t stale_ms_of(const struct response_template *t, const struct reco
     return earliest_ms;
 }
 
-/* Builds the selection's template, continuing from the state in `window`. Returns NULL if out of memory. Counts a cache
- * miss. The caller owns the result. */
+/* Builds the selection's template, continuing from the state in `window`. Counts a cache miss. The caller owns the
+ * result. */
 static struct cached_template *build(struct response *resp, const struct selection *sel, uint16_t type,
                                      const struct member_window *window)
 {
     counter_add(&resp->reader->counters.cache_misses, 1);
     struct records_extent extent = {.window = *window};
     records_fill(resp, sel, type, &extent);
-    void *block;
     size_t size;
-    int rc = template_new_in(&resp->reader->scratch.source, offsetof(struct cached_template, tmpl), &block, &size);
-    if (rc != 0)
-        return NULL;
-    struct cached_template *c = block;
+    struct cached_template *c =
+        template_new_in(&resp->reader->scratch.source, offsetof(struct cached_template, tmpl), &size);
     c->size = size;
     c->window = extent.window;
     c->is_partial = extent.is_partial;
@@ -84,8 +81,6 @@ void source_refresh(struct response *resp, struct selection *sel, uint16_t type,
     }
     if (!is_usable) {
         c = build(resp, sel, type, &window);
-        if (c == NULL)
-            return;
         c->stamp = stamp;
         enter_window(r, sel->entry, c);
         /* A template is kept from the second query on, but a window at once, because it holds the position. */

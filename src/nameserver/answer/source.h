@@ -75,11 +75,10 @@ static inline bool source_is_current(const struct response *resp, const struct c
 }
 
 /* The slow path of source_load. Creates the cache entry if it is missing, charges the query to the window of a long
- * list, and builds the template if it is absent or outdated. Sets sel->entry and, unless memory runs out, sel->tmpl. */
+ * list, and builds the template if it is absent or outdated. Sets sel->entry and sel->tmpl. */
 void source_refresh(struct response *resp, struct selection *sel, uint16_t type, uint64_t stamp);
 
-/* Sets sel->tmpl and sel->entry for the registered name in resp->q. The template is valid until the batch ends. If
- * memory runs out, sel->tmpl remains &template_registered. */
+/* Sets sel->tmpl and sel->entry for the registered name in resp->q. The template is valid until the batch ends. */
 static inline void source_load(struct response *resp, struct selection *sel, uint16_t type)
 {
     uint64_t stamp = source_stamp(resp, sel);

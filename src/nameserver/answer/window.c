@@ -90,14 +90,12 @@ static void sort_by_registration(struct member_sample *s)
         qsort(s->members, s->n, sizeof(const struct member *), by_registration);
 }
 
-int window_gather(struct answer_reader *r, const struct sample_request *rq, struct member_window *window,
-                  struct member_sample *out)
+void window_gather(struct answer_reader *r, const struct sample_request *rq, struct member_window *window,
+                   struct member_sample *out)
 {
     struct buf *memory = &r->scratch.members;
     buf_reset(memory);
     *out = (struct member_sample){.members = (void *)buf_reserve(memory, rq->list->n * sizeof(const struct member *))};
-    if (out->members == NULL)
-        return ERR_NOMEM;
     struct member_cursor at = {.list = rq->list};
     out->n = member_collect(&at, rq->filter, out->members, rq->list->n);
     out->is_partial = out->n / 2 >= rq->limit; /* There are enough members for two windows. */
@@ -120,7 +118,6 @@ int window_gather(struct answer_reader *r, const struct sample_request *rq, stru
         weigh_window(out, window);
     else
         *window = (struct member_window){.unit = 0};
-    return 0;
 }
 
 bool window_spend(struct member_window *w)

@@ -22,11 +22,9 @@ struct member_sample {
 /* Collects the members that pass the filter, or one window of them if there are too many.
  *
  * window  the state of the previous template's window, or all zero; receives that of the new one
- * out     points into the reader's scratch memory until the next call
- *
- * Returns 0, or ERR_NOMEM with an empty sample. */
-int window_gather(struct answer_reader *r, const struct sample_request *rq, struct member_window *window,
-                  struct member_sample *out) MUST_CHECK;
+ * out     points into the reader's scratch memory until the next call */
+void window_gather(struct answer_reader *r, const struct sample_request *rq, struct member_window *window,
+                   struct member_sample *out);
 /* Charges one query to the window of members that a template covers. Returns false if that used up the window's weight;
  * `w` then describes the next window, for which the template must be rebuilt. */
 bool window_spend(struct member_window *w);

@@ -21,7 +21,7 @@ struct forward_cached {
     uint16_t failed_rcode;
 };
 
-/* Creates an empty cache with `key` as the hash seed. Returns NULL if out of memory. */
+/* Creates an empty cache with `key` as the hash seed. */
 struct forward_cache *forward_cache_new(uint64_t key);
 void forward_cache_free(struct forward_cache *c); /* Accepts NULL. */
 /* Empties the cache and sets its size limit and how long responses may be served after they expire. For a live
@@ -36,9 +36,9 @@ void forward_cache_flush_begin(struct forward_cache *c, const struct dns_name *d
 bool forward_cache_flush_step(struct forward_cache *c, uint64_t *n_removed);
 
 /* Stores a copy of the response in place of any earlier one, and evicts old entries to make room. Stores nothing if the
- * response is not cacheable or too large, or if memory is exhausted; only an error or a truncated response then leaves
- * the earlier one. The records in `packet` may be malformed, but forward_cap_ttls must have seen them. `is_partial`
- * says that it ends at a CNAME to another source. */
+ * response is not cacheable or too large; only an error or a truncated response then leaves the earlier one. The
+ * records in `packet` may be malformed, but forward_cap_ttls must have seen them. `is_partial` says that it
+ * ends at a CNAME to another source. */
 void forward_cache_put(struct forward_cache *c, const struct forward_query *q, const uint8_t *packet, size_t len,
                        bool is_partial, uint64_t now_ms);
 /* Makes the cached response to `q`, if any, expire no later than `at_ms`. */

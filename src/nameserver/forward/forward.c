@@ -11,6 +11,7 @@
 
 #include "base/hash.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "nameserver/forward/chase.h"
 #include "nameserver/forward/failover.h"
 #include "nameserver/forward/loop.h"
@@ -520,37 +521,22 @@ bool forward_is_idle(const struct forward *f)
     return f->n_busy == 0;
 }
 
-/* Returns 0 or ERR_NOMEM. forward_free releases a partial result. */
-static int allocate_tables(struct forward *f)
+struct forward *forward_new(const struct forward_callbacks *callbacks, uint32_t outstanding, uint64_t now_ms)
 {
-    f->waiters = calloc(f->n_waiters, sizeof(*f->waiters));
-    f->failovers = calloc(f->n_waiters, sizeof(*f->failovers));
-    f->chases = calloc(f->n_waiters, sizeof(*f->chases));
-    f->pool = calloc(f->n_waiters + FORWARD_BACKGROUND_MAX, sizeof(*f->pool));
-    f->cache = forward_cache_new(f->key);
-    if (f->waiters == NULL || f->failovers == NULL || f->chases == NULL || f->pool == NULL || f->cache == NULL)
-        return ERR_NOMEM;
-    return 0;
-}
-
-int forward_new(const struct forward_callbacks *callbacks, uint32_t outstanding, uint64_t now_ms, struct forward **out)
-{
-    struct forward *f = calloc(1, sizeof(*f));
-    if (f == NULL)
-        return ERR_NOMEM;
+    struct forward *f = xcalloc(1, sizeof(*f));
     f->callbacks = *callbacks;
     f->key = callbacks->random(callbacks->arg);
     f->n_waiters = outstanding;
-    if (allocate_tables(f) != 0) {
-        forward_free(f);
-        return ERR_NOMEM;
-    }
+    f->waiters = xcalloc(f->n_waiters, sizeof(*f->waiters));
+    f->failovers = xcalloc(f->n_waiters, sizeof(*f->failovers));
+    f->chases = xcalloc(f->n_waiters, sizeof(*f->chases));
+    f->pool = xcalloc(f->n_waiters + FORWARD_BACKGROUND_MAX, sizeof(*f->pool));
+    f->cache = forward_cache_new(f->key);
     list_init(&f->free_waiters);
     list_init(&f->displaced);
     wheel_init(&f->wheel, now_ms);
     wheel_init(&f->chase_wheel, now_ms);
-    *out = f;
-    return 0;
+    return f;
 }
 
 void forward_free(struct forward *f)

@@ -102,9 +102,8 @@ struct forward_health {
 struct forward;
 
 /* Creates a forwarder for up to `outstanding` waiting queries. One client may hold only as many of these slots as
- * remain free; beyond that, its queries can only displace others. Copies `callbacks`. Returns 0 or ERR_NOMEM. */
-int forward_new(const struct forward_callbacks *callbacks, uint32_t outstanding, uint64_t now_ms,
-                struct forward **out) MUST_CHECK;
+ * remain free; beyond that, its queries can only displace others. Copies `callbacks`. */
+struct forward *forward_new(const struct forward_callbacks *callbacks, uint32_t outstanding, uint64_t now_ms);
 void forward_free(struct forward *f); /* Runs no callbacks. Accepts NULL. */
 /* Applies new options. If they differ, flushes the cache and restarts the in-flight queries. There are no routes before
  * the first call. */

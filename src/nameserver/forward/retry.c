@@ -16,6 +16,7 @@
 
 #include "base/hash.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "nameserver/forward/chain.h"
 #include "nameserver/forward/delegation.h"
 #include "nameserver/forward/inflight.h"
@@ -521,20 +522,16 @@ static bool is_negative(const uint8_t *packet, size_t len)
 }
 
 /* Keeps a copy of the negative response of upstream `spare` as a last resort, and continues the query with only the
- * upstreams that are listed before it. Returns false if out of memory. */
-static bool defer_response(struct forward *f, struct forward_inflight *inflight, uint8_t spare, const uint8_t *packet,
+ * upstreams that are listed before it. */
+static void defer_response(struct forward *f, struct forward_inflight *inflight, uint8_t spare, const uint8_t *packet,
                            size_t len, uint64_t now_ms)
 {
-    uint8_t *deferred = realloc(inflight->deferred, len);
-    if (deferred == NULL)
-        return false;
-    memcpy(deferred, packet, len);
-    inflight->deferred = deferred;
+    inflight->deferred = xrealloc(inflight->deferred, len);
+    memcpy(inflight->deferred, packet, len);
     inflight->deferred_len = (uint16_t)len;
     inflight->servers &= servers_before(spare);
     inflight->untried &= inflight->servers;
     forward_attempt_next(f, inflight, now_ms);
-    return true;
 }
 
 /* Records, for each attempt that is still open, that another upstream was faster. */
@@ -564,8 +561,8 @@ static void handle_usable(struct forward *f, struct forward_inflight *inflight, 
     forward_loop_mark_usable(f, &inflight->query, server);
     blame_timed_out_servers(f, inflight);
     if (awaits_preferred(f, inflight, server, now_ms) && is_negative(packet, len)) {
-        if (defer_response(f, inflight, server, packet, len, now_ms))
-            return;
+        defer_response(f, inflight, server, packet, len, now_ms);
+        return;
     }
     end_race(f, inflight, now_ms);
     counter_add(&f->counters.answered, 1);

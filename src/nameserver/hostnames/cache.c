@@ -20,6 +20,7 @@
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/wheel.h"
+#include "base/xalloc.h"
 
 #define SEVERAL_TOKENS "several tokens" /* No token has a space in its name. */
 
@@ -51,18 +52,15 @@ struct host_cache {
     struct host_cache_counts counts;
 };
 
-int host_cache_new(uint64_t key, uint64_t now_ms, struct host_cache **out)
+struct host_cache *host_cache_new(uint64_t key, uint64_t now_ms)
 {
-    struct host_cache *cache = calloc(1, sizeof(*cache));
-    if (cache == NULL)
-        return ERR_NOMEM;
+    struct host_cache *cache = xcalloc(1, sizeof(*cache));
     fair_init(&cache->queue, HOST_CACHE_RUNNING_MAX, key);
     wheel_init(&cache->wheel, now_ms);
     list_init(&cache->urgent);
     list_init(&cache->idle);
     cache->key = key;
-    *out = cache;
-    return 0;
+    return cache;
 }
 
 static void host_free(struct host *host)
@@ -106,7 +104,7 @@ static struct host *host_find(const struct host_cache *cache, const char *name, 
     return NULL;
 }
 
-/* Finds or creates the host. Returns NULL if out of memory. */
+/* Finds or creates the host. */
 static struct host *host_get(struct host_cache *cache, const char *name, const struct host_subscriber *sub,
                              uint64_t now_ms)
 {
@@ -116,14 +114,8 @@ static struct host *host_get(struct host_cache *cache, const char *name, const s
     if (host != NULL)
         return host;
     size_t len = strlen(folded);
-    host = calloc(1, sizeof(*host) + len + 1);
-    if (host == NULL)
-        return NULL;
+    host = xcalloc(1, sizeof(*host) + len + 1);
     host->share = fair_get(&cache->queue, sub->token, sub->service);
-    if (host->share == NULL) {
-        free(host);
-        return NULL;
-    }
     wheel_entry_init(&host->timer);
     host->timer.deadline_ms = now_ms;
     list_init(&host->link);
@@ -174,19 +166,17 @@ static void count_subscribed(struct host_cache *cache, const struct host *host, 
 }
 
 /* Moves the host's lookups to the share of a new subscriber, if it is the only one. A name that several tokens use gets
- * a common share, so that none of them can make it wait behind its other names. Without memory, nothing changes. */
+ * a common share, so that none of them can make it wait behind its other names. */
 static void charge_host(struct host_cache *cache, struct host *host, const struct host_subscriber *sub)
 {
     struct fair_share *share = fair_get(&cache->queue, sub->token, sub->service);
-    if (share != NULL && host->n_subscribers > 0) {
+    if (host->n_subscribers > 0) {
         bool is_same_token = share->parent == host->share->parent;
         fair_put(&cache->queue, share);
         if (is_same_token)
             return;
         share = fair_get(&cache->queue, SEVERAL_TOKENS, sub->service);
     }
-    if (share == NULL)
-        return;
     bool is_in_fair_queue = !list_is_empty(&host->link) && !host->is_urgent;
     if (is_in_fair_queue) {
         fair_remove(host->share, &host->link);
@@ -196,12 +186,10 @@ static void charge_host(struct host_cache *cache, struct host *host, const struc
     host->share = share;
 }
 
-int host_cache_subscribe(struct host_cache *cache, const char *name, uint64_t now_ms, struct host_subscriber *sub)
+void host_cache_subscribe(struct host_cache *cache, const char *name, uint64_t now_ms, struct host_subscriber *sub)
 {
     must(sub->host == NULL);
     struct host *host = host_get(cache, name, sub, now_ms);
-    if (host == NULL)
-        return ERR_NOMEM;
     if (host->is_idle) {
         list_remove(&host->link);
         host->is_idle = false;
@@ -215,13 +203,12 @@ int host_cache_subscribe(struct host_cache *cache, const char *name, uint64_t no
     sub->host = host;
     sub->is_waiting = host->is_running || host->timer.deadline_ms <= now_ms;
     if (host->is_running)
-        return 0;
+        return;
     bool is_queued = !list_is_empty(&host->link);
     if (!sub->is_waiting)
         wheel_arm(&cache->wheel, &host->timer, host->timer.deadline_ms);
     else if (!is_queued || sub->is_urgent)
         move_to_queue(cache, host, sub->is_urgent);
-    return 0;
 }
 
 void host_cache_unsubscribe(struct host_cache *cache, struct host_subscriber *sub)
@@ -348,8 +335,7 @@ static bool keep_stale(uint64_t *confirmed_ms, bool is_unknown, uint64_t now_ms)
     return is_unknown && now_ms - *confirmed_ms < HOST_CACHE_STALE_MS;
 }
 
-/* Replaces the host's local name; a length of 0 removes it. Returns true if it has changed. If memory runs out, the
- * host has none until its next lookup. */
+/* Replaces the host's local name; a length of 0 removes it. Returns true if it has changed. */
 static bool store_local_name(struct host *host, const struct dns_name *name)
 {
     if (host->local_name == NULL && name->len == 0)
@@ -358,10 +344,10 @@ static bool store_local_name(struct host *host, const struct dns_name *name)
         return false;
     free(host->local_name);
     host->local_name = NULL;
-    if (name->len > 0)
-        host->local_name = malloc(sizeof(*name));
-    if (host->local_name != NULL)
+    if (name->len > 0) {
+        host->local_name = xmalloc(sizeof(*name));
         *host->local_name = *name;
+    }
     return true;
 }
 

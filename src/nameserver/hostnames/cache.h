@@ -47,15 +47,14 @@ struct host_subscriber {
     bool is_waiting;
 };
 
-/* Creates an empty cache; `key` seeds its hash table. Returns 0 or ERR_NOMEM. */
-int host_cache_new(uint64_t key, uint64_t now_ms, struct host_cache **out) MUST_CHECK;
+/* Creates an empty cache; `key` seeds its hash table. */
+struct host_cache *host_cache_new(uint64_t key, uint64_t now_ms);
 void host_cache_free(struct host_cache *cache); /* Accepts NULL. Subscribers are not notified. */
 
 /* Subscribes to a name, which is copied and case-insensitive. Set on_update and is_urgent, and zero the other members
- * first. Returns 0 or ERR_NOMEM. Queues a lookup unless one is running or the cached result is current; in the latter
- * case, on_update is not called for it. */
-int host_cache_subscribe(struct host_cache *cache, const char *name, uint64_t now_ms,
-                         struct host_subscriber *sub) MUST_CHECK;
+ * first. Queues a lookup unless one is running or the cached result is current; in the latter case, on_update is not
+ * called for it. */
+void host_cache_subscribe(struct host_cache *cache, const char *name, uint64_t now_ms, struct host_subscriber *sub);
 /* Ends a subscription. Does nothing if `sub` is not subscribed. */
 void host_cache_unsubscribe(struct host_cache *cache, struct host_subscriber *sub);
 /* Returns the known addresses of the subscribed name. The set is empty while the name is unresolved. */

@@ -8,9 +8,7 @@
  * take turns, so that the targets of one do not delay those of another.
  *
  * The size of a target depends on other services, so no registration can be refused for it in advance. It is charged to
- * the token when it is resolved. Once the token is over its quota, its further targets get only a few addresses.
- *
- * After an allocation failure, a target stays queued, and host_instances_resync creates the missing entries. */
+ * the token when it is resolved. Once the token is over its quota, its further targets get only a few addresses. */
 #include "nameserver/hostnames/instances.h"
 
 #include <stdlib.h>
@@ -20,6 +18,7 @@
 #include "base/map.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
+#include "base/xalloc.h"
 #include "model/registry/quota/quota.h"
 #include "model/spec/author.h"
 #include "nameserver/publish/resolve.h"
@@ -82,12 +81,10 @@ struct host_instances {
     struct list by_zones, by_service[SERVICE_LISTS];
 };
 
-int host_instances_new(struct host_cache *hosts, const struct publisher *p, struct registry *registry, uint64_t key,
-                       struct host_instances **out)
+struct host_instances *host_instances_new(struct host_cache *hosts, const struct publisher *p,
+                                          struct registry *registry, uint64_t key)
 {
-    struct host_instances *r = calloc(1, sizeof(*r));
-    if (r == NULL)
-        return ERR_NOMEM;
+    struct host_instances *r = xcalloc(1, sizeof(*r));
     r->hosts = hosts;
     r->publisher = p;
     r->registry = registry;
@@ -99,8 +96,7 @@ int host_instances_new(struct host_cache *hosts, const struct publisher *p, stru
     list_init(&r->by_zones);
     for (size_t i = 0; i < SERVICE_LISTS; i++)
         list_init(&r->by_service[i]);
-    *out = r;
-    return 0;
+    return r;
 }
 
 /* ── inputs ── */
@@ -123,12 +119,10 @@ static void free_inputs(struct host_instances *r, struct input *input)
     }
 }
 
-/* Gives the target a new input, which is not in any list yet. Returns NULL if out of memory. */
+/* Gives the target a new input, which is not in any list yet. */
 static struct input *add_input(struct target *target)
 {
-    struct input *input = calloc(1, sizeof(*input));
-    if (input == NULL)
-        return NULL;
+    struct input *input = xcalloc(1, sizeof(*input));
     list_init(&input->link);
     input->target = target;
     input->next = target->inputs;
@@ -146,7 +140,7 @@ static void on_update(struct host_subscriber *sub)
 
 /* ── authors ── */
 
-/* Finds or creates the author of a spec. Returns NULL if out of memory. */
+/* Finds or creates the author of a spec. */
 static struct author *get_author(struct host_instances *r, const struct instance_spec *spec)
 {
     const char *token = spec_token(spec);
@@ -157,9 +151,7 @@ static struct author *get_author(struct host_instances *r, const struct instance
         if (strcmp(known->token, token) == 0)
             return known;
 
-    struct author *author = malloc(sizeof(*author) + strlen(token) + 1);
-    if (author == NULL)
-        return NULL;
+    struct author *author = xmalloc(sizeof(*author) + strlen(token) + 1);
     strcpy(author->token, token);
     list_init(&author->changed);
     list_init(&author->turn);
@@ -188,15 +180,12 @@ static void set_charge(struct host_instances *r, struct target *target, size_t b
     target->charged_bytes = bytes;
 }
 
-/* Lets the target be resolved again when its token is within its quota. Returns 0 or ERR_NOMEM. */
-static int wait_for_quota(struct host_instances *r, struct target *target)
+/* Lets the target be resolved again when its token is within its quota. */
+static void wait_for_quota(struct host_instances *r, struct target *target)
 {
     struct input *input = add_input(target);
-    if (input == NULL)
-        return ERR_NOMEM;
     list_push(&target->author->limited, &input->link);
     list_move(&r->over_quota, &target->author->waiting);
-    return 0;
 }
 
 /* Returns an author that has waited for its quota and is within it now, or NULL. */
@@ -227,14 +216,11 @@ struct resolution { /* The argument of the resolve_callbacks. */
     uint64_t now_ms;
 };
 
-static int on_service(void *arg, const char *service)
+static void on_service(void *arg, const char *service)
 {
     struct target *target = ((struct resolution *)arg)->target;
     struct input *input = add_input(target);
-    if (input == NULL)
-        return ERR_NOMEM;
     list_push(list_of_service(target->parent, service), &input->link);
-    return 0;
 }
 
 /* Returns one of the target's instances. It always has one. */
@@ -245,21 +231,16 @@ static const struct host_instance *any_instance(const struct target *target)
     return CONTAINER_OF(target->current.next, struct host_instance, link);
 }
 
-static int on_external(void *arg, const char *name, const struct host_addresses **out)
+static const struct host_addresses *on_external(void *arg, const char *name)
 {
     const struct resolution *resolution = arg;
     struct target *target = resolution->target;
     struct input *input = add_input(target);
-    if (input == NULL)
-        return ERR_NOMEM;
     const struct host_instance *entry = any_instance(target);
     input->subscriber = (struct host_subscriber){
         .on_update = on_update, .token = spec_token(entry->spec), .service = entry->instance->service->name};
-    int rc = host_cache_subscribe(target->parent->hosts, name, resolution->now_ms, &input->subscriber);
-    if (rc != 0)
-        return rc;
-    *out = host_cache_addresses(&input->subscriber);
-    return 0;
+    host_cache_subscribe(target->parent->hosts, name, resolution->now_ms, &input->subscriber);
+    return host_cache_addresses(&input->subscriber);
 }
 
 static const struct dns_name *local_name_of(void *arg, const char *name)
@@ -276,8 +257,8 @@ static void requeue(struct target *target)
         list_push(&target->parent->pending, &target->pending);
 }
 
-/* Resolves the target's name and replaces its inputs. Adds the work to *cost. On ERR_NOMEM it is queued again. */
-static int resolve_target(struct host_instances *r, struct target *target, uint64_t now_ms, size_t *cost)
+/* Resolves the target's name and replaces its inputs. Adds the work to *cost. */
+static void resolve_target(struct host_instances *r, struct target *target, uint64_t now_ms, size_t *cost)
 {
     struct resolution resolution = {.target = target, .now_ms = now_ms};
     const struct resolve_callbacks callbacks = {
@@ -286,30 +267,23 @@ static int resolve_target(struct host_instances *r, struct target *target, uint6
     struct input *old = target->inputs; /* Freed last, so that the cache keeps the external names. */
     target->inputs = NULL;
     bool is_over_quota = !quota_admits_growth(r->registry, target->author->token, target->charged_bytes);
-    int rc = publish_resolve(r->publisher, target->name, is_over_quota, &callbacks, &result);
-    if (rc == 0 && is_over_quota && result.limit != NULL)
-        rc = wait_for_quota(r, target);
+    publish_resolve(r->publisher, target->name, is_over_quota, &callbacks, &result);
+    if (is_over_quota && result.limit != NULL)
+        wait_for_quota(r, target);
     free_inputs(r, old);
-    list_remove(&target->zones.link);
-    if (rc != 0) {
-        address_set_unref(result.addresses);
-        list_push(&r->changed, &target->zones.link);
-        return rc;
-    }
-    list_push(&r->by_zones, &target->zones.link);
+    list_move(&r->by_zones, &target->zones.link);
     *cost += result.cost;
     target->reason = result.reason;
     target->limit = result.limit;
     if (address_set_is_equal(target->addresses, result.addresses)) {
         address_set_unref(result.addresses);
-        return 0;
+        return;
     }
     address_set_unref(target->addresses);
     target->addresses = result.addresses;
     list_splice(&target->outdated, &target->current);
     if (list_is_empty(&target->pending))
         requeue(target);
-    return 0;
 }
 
 static bool have_zones_changed(const struct host_instances *r)
@@ -317,7 +291,7 @@ static bool have_zones_changed(const struct host_instances *r)
     return r->zone_version != publish_zone_version(r->publisher);
 }
 
-int host_instances_resolve(struct host_instances *r, uint64_t now_ms)
+void host_instances_resolve(struct host_instances *r, uint64_t now_ms)
 {
     if (have_zones_changed(r))
         list_splice(&r->changed, &r->by_zones);
@@ -335,14 +309,11 @@ int host_instances_resolve(struct host_instances *r, uint64_t now_ms)
         if (list_is_empty(&author->changed))
             continue;
         struct target *target = CONTAINER_OF(author->changed.next, struct input, link)->target;
-        int rc = resolve_target(r, target, now_ms, &cost);
+        resolve_target(r, target, now_ms, &cost);
         set_charge(r, target, unpaid_bytes(target));
         if (!list_is_empty(&author->changed))
             list_push(&r->turns, &author->turn);
-        if (rc != 0)
-            return rc;
     }
-    return 0;
 }
 
 bool host_instances_has_work(const struct host_instances *r)
@@ -355,13 +326,11 @@ bool host_instances_has_work(const struct host_instances *r)
 
 /* ── targets ── */
 
-/* Finds the target of a spec, or creates it and queues it to be resolved. Returns NULL if out of memory. */
+/* Finds the target of a spec, or creates it and queues it to be resolved. */
 static struct target *get_target(struct host_instances *r, const struct instance_spec *spec)
 {
     const char *host = spec->more->host;
     struct author *author = get_author(r, spec);
-    if (author == NULL)
-        return NULL;
     char name[HOST_NAME_LEN_MAX + 1];
     size_t len = strlen(host);
     for (size_t i = 0; i <= len; i++)
@@ -371,9 +340,7 @@ static struct target *get_target(struct host_instances *r, const struct instance
         if (known->author == author && strcmp(known->name, name) == 0)
             return known;
 
-    struct target *target = calloc(1, sizeof(*target) + len + 1);
-    if (target == NULL)
-        return NULL;
+    struct target *target = xcalloc(1, sizeof(*target) + len + 1);
     memcpy(target->name, name, len + 1);
     target->author = author;
     target->parent = r;
@@ -443,17 +410,11 @@ void host_instances_free(struct host_instances *r)
     free(r);
 }
 
-/* Adds the instance to the target of its host name, and queues it for the registry. Returns 0 or ERR_NOMEM. */
-static int add_entry(struct host_instances *r, struct instance *i)
+/* Adds the instance to the target of its host name, and queues it for the registry. */
+static void add_entry(struct host_instances *r, struct instance *i)
 {
-    struct host_instance *entry = calloc(1, sizeof(*entry));
-    if (entry == NULL)
-        return ERR_NOMEM;
+    struct host_instance *entry = xcalloc(1, sizeof(*entry));
     struct target *target = get_target(r, i->spec);
-    if (target == NULL) {
-        free(entry);
-        return ERR_NOMEM;
-    }
     entry->target = target;
     entry->instance = i;
     entry->spec = spec_ref(i->spec);
@@ -461,11 +422,10 @@ static int add_entry(struct host_instances *r, struct instance *i)
     list_push(&target->outdated, &entry->link);
     if (list_is_empty(&target->pending))
         requeue(target);
-    return 0;
 }
 
 /* Creates, updates or removes the entry to match the instance's current spec. */
-static int sync_instance(struct host_instances *r, struct instance *i, bool is_removed)
+static void sync_instance(struct host_instances *r, struct instance *i, bool is_removed)
 {
     bool has_host = !is_removed && i->spec != NULL && i->spec->has_host;
     struct host_instance *entry = find(r, i);
@@ -474,32 +434,20 @@ static int sync_instance(struct host_instances *r, struct instance *i, bool is_r
         if (is_same_host) {
             spec_unref(entry->spec);
             entry->spec = spec_ref(i->spec);
-            return 0;
+            return;
         }
         remove_entry(r, entry);
     }
-    if (!has_host)
-        return 0;
-    return add_entry(r, i);
+    if (has_host)
+        add_entry(r, i);
 }
 
-int host_instances_change(struct host_instances *r, const struct registry_change *change)
+void host_instances_change(struct host_instances *r, const struct registry_change *change)
 {
     if (r->targets.len > 0)
         list_splice(&r->changed, list_of_service(r, change->service->folded));
-    if (change->instance == NULL)
-        return 0;
-    return sync_instance(r, change->instance, change->is_removed);
-}
-
-int host_instances_resync(struct host_instances *r, const struct registry *registry)
-{
-    int rc = 0;
-    for (struct service *s = registry_each(registry, NULL); s != NULL; s = registry_each(registry, s))
-        LIST_FOR_EACH (struct instance, instance, &s->ordered, link)
-            if (sync_instance(r, instance, false) != 0)
-                rc = ERR_NOMEM;
-    return rc;
+    if (change->instance != NULL)
+        sync_instance(r, change->instance, change->is_removed);
 }
 
 bool host_instances_peek(const struct host_instances *r, struct event *ev)

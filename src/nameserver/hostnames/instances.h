@@ -15,20 +15,17 @@
 struct host_instances;
 
 /* Creates the tracker; `key` seeds its hash tables. The resolver cache and the publisher must outlive it. It
- * charges its memory to the tokens in `registry`. Returns 0 or ERR_NOMEM. */
-int host_instances_new(struct host_cache *hosts, const struct publisher *p, struct registry *registry, uint64_t key,
-                       struct host_instances **out) MUST_CHECK;
+ * charges its memory to the tokens in `registry`. */
+struct host_instances *host_instances_new(struct host_cache *hosts, const struct publisher *p,
+                                          struct registry *registry, uint64_t key);
 void host_instances_free(struct host_instances *r); /* Accepts NULL. Does not access the registry. */
-/* Takes note of a change, for the instance's own host name and for the names that lead to its service. After
- * ERR_NOMEM the instance is not tracked until host_instances_resync. */
-int host_instances_change(struct host_instances *r, const struct registry_change *change) MUST_CHECK;
-/* Checks that every instance is tracked, to recover from an allocation failure. On ERR_NOMEM, retry later. */
-int host_instances_resync(struct host_instances *r, const struct registry *registry) MUST_CHECK;
+/* Takes note of a change, for the instance's own host name and for the names that lead to its service. */
+void host_instances_change(struct host_instances *r, const struct registry_change *change);
 /* Returns true if host_instances_resolve or host_instances_peek has something to do. */
 bool host_instances_has_work(const struct host_instances *r);
 /* Resolves the names that may have changed, for about a millisecond at most. publish_flush must have succeeded since
- * the last change of the registry. `now_ms` is on the cache's clock. On ERR_NOMEM, retry later. */
-int host_instances_resolve(struct host_instances *r, uint64_t now_ms) MUST_CHECK;
+ * the last change of the registry. `now_ms` is on the cache's clock. */
+void host_instances_resolve(struct host_instances *r, uint64_t now_ms);
 /* Fills in the next pending EVENT_RESOLVED, or returns false if there is none. The event is valid until the next call
  * to this module, and is returned again until host_instances_pop removes it. */
 bool host_instances_peek(const struct host_instances *r, struct event *ev);

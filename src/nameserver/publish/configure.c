@@ -4,7 +4,7 @@
  * - If the domains are unchanged, a new snapshot gets new static names and shares the nodes of the registered names.
  * - Otherwise the nodes of all registered names are created again.
  *
- * A new snapshot is complete before it is swapped in, and is discarded if memory runs out. */
+ * A new snapshot is complete before it is swapped in. */
 #include "nameserver/publish/private.h"
 
 #include <string.h>
@@ -29,7 +29,7 @@ static bool has_private_tld(const struct dns_name *name)
 }
 
 /* Adds the options and the static names to an empty snapshot. */
-static int fill_snapshot(struct publisher *p, const struct publish_options *o, struct snapshot *snap)
+static void fill_snapshot(struct publisher *p, const struct publish_options *o, struct snapshot *snap)
 {
     snap->stamp = rng_u64(&p->rng);
     snap->version = o->answer.version;
@@ -48,18 +48,12 @@ static int fill_snapshot(struct publisher *p, const struct publish_options *o, s
     }
     for (size_t i = 0; i < o->n_clusters; i++)
         snap->domains[o->n_domains + i].apex = o->clusters[i];
-    if (o->regions.n > 0) {
-        int rc = regions_new(&o->regions, &snap->regions);
-        if (rc != 0)
-            return rc;
-    }
+    if (o->regions.n > 0)
+        snap->regions = regions_new(&o->regions);
     const struct snapshot *old = publisher_snapshot(p);
-    if (old != NULL) {
-        int rc = table_reserve(&snap->table, &old->table);
-        if (rc != 0)
-            return rc;
-    }
-    return pub_static_build(p, snap, o);
+    if (old != NULL)
+        table_reserve(&snap->table, &old->table);
+    pub_static_build(p, snap, o);
 }
 
 /* ── registered names ── */
@@ -77,7 +71,6 @@ static bool has_same_domains(const struct snapshot *a, const struct snapshot *b)
 struct sharing {
     struct publisher *p;
     struct snapshot *snap;
-    int rc;
 };
 
 /* Called for a static node. Makes the next flush install the nodes of the registered name with the same DNS name again,
@@ -96,20 +89,20 @@ static void mark_overlapped(void *arg, struct answer_node *node)
     }
 }
 
-/* Called for each node of the old snapshot. Inserts a registered node into the new one, keeping the first error in
- * s->rc. For a static node, queues the registered name that it may have shadowed to be installed again. */
+/* Called for each node of the old snapshot. Inserts a registered node into the new one. For a static node, queues the
+ * registered name that it may have shadowed to be installed again. */
 static void share_node(void *arg, struct answer_node *node)
 {
     struct sharing *s = arg;
     if (node_is_static(node))
         mark_overlapped(s, node);
-    else if (s->rc == 0)
-        s->rc = table_insert(&s->snap->table, node, &s->p->db->batch);
+    else
+        table_insert(&s->snap->table, node, &s->p->db->batch);
 }
 
 /* Adds the nodes of registered names from `old` to `snap`, and marks the names that the new zone files may affect. The
  * static names are already in the table, so they come first in a lookup even before the flush. */
-static int share_nodes(struct publisher *p, const struct snapshot *old, struct snapshot *snap)
+static void share_nodes(struct publisher *p, const struct snapshot *old, struct snapshot *snap)
 {
     struct sharing s = {.p = p, .snap = snap};
     table_each(&snap->table, mark_overlapped, &s);
@@ -121,20 +114,16 @@ static int share_nodes(struct publisher *p, const struct snapshot *old, struct s
             if (name_is_port(&n->shared) && (n->layout & LAYOUT_DENIED) != 0) /* See needs_aliases. */
                 pub_name_reinstall(p, n);
     }
-    return s.rc;
 }
 
-/* Creates the table nodes of all registered names in a new snapshot. Returns 0 or ERR_NOMEM. */
-static int create_nodes(struct publisher *p, struct snapshot *snap)
+/* Creates the table nodes of all registered names in a new snapshot. */
+static void create_nodes(struct publisher *p, struct snapshot *snap)
 {
     MAP_FOR_EACH (struct pub_name, n, &p->names, node) {
         p->current_service = n->shared.service->label;
-        int rc = pub_name_install(p, snap, n, n->layout);
+        pub_name_install(p, snap, n, n->layout);
         p->current_service = NULL;
-        if (rc != 0)
-            return rc;
     }
-    return 0;
 }
 
 /* Makes the new snapshot's region map the current one, and queues all names to be published with it in the background.
@@ -159,65 +148,28 @@ static void switch_regions(struct publisher *p, struct snapshot *snap)
     }
 }
 
-/* Publishes the dirty names into a snapshot that is not visible yet, because a name that the new zone files uncover
- * must exist as soon as it is. The names stay dirty, and errors are left to the next flush. */
-static void prepare_names(struct publisher *p, struct snapshot *snap)
-{
-    if (pub_sync(p) != 0)
-        return;
-    LIST_FOR_EACH (struct pub_name, n, &p->dirty, dirty)
-        if (pub_name_prepare(p, snap, n) != 0)
-            return; /* The next flush retries. */
-}
-
 /* ── snapshots ── */
 
-/* Builds a snapshot and swaps it in. After an error, the old one remains in use. */
-static int replace_snapshot(struct publisher *p, const struct publish_options *o)
+/* Builds a snapshot and swaps it in. */
+static void replace_snapshot(struct publisher *p, const struct publish_options *o)
 {
     struct snapshot *old = publisher_snapshot(p);
-    struct snapshot *snap;
-    int rc = snapshot_new(o->n_domains, o->n_clusters, &snap);
-    if (rc != 0)
-        return rc;
-    rc = fill_snapshot(p, o, snap);
-    if (rc != 0) {
-        snapshot_retire(p->db, snap, false);
-        return rc;
-    }
+    struct snapshot *snap = snapshot_new(o->n_domains, o->n_clusters);
+    fill_snapshot(p, o, snap);
     bool is_shared = old != NULL && has_same_domains(old, snap);
     if (is_shared)
-        rc = share_nodes(p, old, snap);
+        share_nodes(p, old, snap);
     else
-        rc = create_nodes(p, snap);
-    if (rc != 0) {
-        snapshot_retire(p->db, snap, is_shared);
-        return rc;
-    }
+        create_nodes(p, snap);
     switch_regions(p, snap);
-    prepare_names(p, snap);
+    /* A name that the new zone files uncover must exist as soon as the snapshot is visible. It stays dirty. */
+    LIST_FOR_EACH (struct pub_name, n, &p->dirty, dirty)
+        pub_name_prepare(p, snap, n);
     atomic_store_explicit(&p->db->snapshot, snap, memory_order_release);
     p->own_subdomain = o->own_subdomain;
     p->zone_version++;
     if (old != NULL)
         snapshot_retire(p->db, old, is_shared);
-    return 0;
-}
-
-/* Replaces the snapshot and the virtual addresses, or neither. */
-static int replace_names(struct publisher *p, const struct publish_options *o)
-{
-    struct pub_virtuals next;
-    int rc = pub_virtuals_init(&next, o);
-    if (rc == 0)
-        rc = replace_snapshot(p, o);
-    if (rc != 0) {
-        pub_virtuals_fini(&next);
-        return rc;
-    }
-    pub_virtuals_fini(&p->virtuals);
-    p->virtuals = next;
-    return 0;
 }
 
 /* Returns true if the current snapshot was built from the options that `key` serialises. */
@@ -228,44 +180,33 @@ static bool is_current_key(const struct publisher *p, const struct buf *key)
     return memcmp(key->data, p->reload_key.data, key->len) == 0;
 }
 
-/* Replaces the snapshot if the options that it is built from have changed, and sets `*is_replaced` accordingly.
- * Otherwise updates only its RA and CHAOS options. After an error, the old snapshot remains in use. */
-static int update_snapshot(struct publisher *p, const struct publish_options *o, bool *is_replaced)
+/* Replaces the snapshot and the virtual addresses if the options that they are built from have changed, and returns
+ * true. Otherwise updates only the snapshot's RA and CHAOS options. */
+static bool update_snapshot(struct publisher *p, const struct publish_options *o)
 {
     struct buf key = {0};
     pub_reload_key_write(&key, o);
-    *is_replaced = false;
-    int rc = 0;
-    if (key.failed) {
-        rc = ERR_NOMEM;
-    } else if (is_current_key(p, &key)) {
+    if (is_current_key(p, &key)) {
         set_options(publisher_snapshot(p), &o->answer);
-    } else {
-        rc = replace_names(p, o);
-        *is_replaced = rc == 0;
-    }
-    if (*is_replaced) {
-        buf_fini(&p->reload_key);
-        p->reload_key = key;
-    } else {
         buf_fini(&key);
+        return false;
     }
-    return rc;
+    replace_snapshot(p, o);
+    pub_virtuals_fini(&p->virtuals);
+    pub_virtuals_init(&p->virtuals, o);
+    buf_fini(&p->reload_key);
+    p->reload_key = key;
+    return true;
 }
 
-int publish_configure(struct publisher *p, const struct publish_options *o, uint64_t now_ms)
+void publish_configure(struct publisher *p, const struct publish_options *o, uint64_t now_ms)
 {
-    bool is_replaced;
-    int rc = update_snapshot(p, o, &is_replaced);
-    if (rc == 0) {
-        for (size_t d = 0; d < o->n_domains; d++)
-            p->zones[d] = o->domains[d].zone;
-        if (p->now_ms == 0) /* There has been no flush yet. */
-            p->now_ms = now_ms;
-        if (pub_flush_names(p) != 0)
-            p->needs_sync = true; /* The next flush retries. */
-        pub_serial_configure(p, o->serial_clock, is_replaced);
-    }
+    bool is_replaced = update_snapshot(p, o);
+    for (size_t d = 0; d < o->n_domains; d++)
+        p->zones[d] = o->domains[d].zone;
+    if (p->now_ms == 0) /* There has been no flush yet. */
+        p->now_ms = now_ms;
+    pub_flush_names(p);
+    pub_serial_configure(p, o->serial_clock, is_replaced);
     rcu_flush(&p->db->rcu, &p->db->batch);
-    return rc;
 }

@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/xalloc.h"
+
 #define FAILED_MS  (86400 * UINT64_C(1000))
 #define FAILED_MAX 100000
 
@@ -26,19 +28,13 @@ static void remove_failed(struct publisher *p, struct failed_service *s)
     free(s);
 }
 
-/* Remembers the service with this hash as failed for FAILED_MS, so that no wildcard covers its name. Does nothing if
- * out of memory. */
+/* Remembers the service with this hash as failed for FAILED_MS, so that no wildcard covers its name. */
 static void add_failed(struct publisher *p, uint32_t hash)
 {
     struct id_filter *filter = p->db->failed_services;
-    struct failed_service *s = malloc(sizeof(*s));
-    if (s == NULL)
-        return;
-    if (id_filter_add(&filter, hash, &p->db->batch) != 0) {
-        free(s);
-        return;
-    }
+    id_filter_add(&filter, hash, &p->db->batch);
     p->db->failed_services = filter;
+    struct failed_service *s = xmalloc(sizeof(*s));
     s->until_ms = p->now_ms + FAILED_MS;
     map_insert(&p->failed.names, &s->node, hash);
     list_push(&p->failed.order, &s->link);

@@ -241,15 +241,12 @@ static bool is_static_name(struct publisher *p, const struct snapshot_domain *d,
     return snapshot_has_static(p->db, publisher_snapshot(p), &name, false);
 }
 
-int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out)
+void publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out)
 {
     *out = (struct publish_lookup){.label = ""};
     const struct snapshot *snap = publisher_snapshot(p);
     if (snap == NULL)
-        return 0;
-    int rc = pub_sync(p);
-    if (rc != 0)
-        return rc;
+        return;
     bool is_static = snapshot_has_static(p->db, snap, name, false);
     const struct answer_node *node = snapshot_get(p->db, snap, name, 0);
     out->is_host = node != NULL && node->is_published && node->is_host;
@@ -257,7 +254,7 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
         lookup_reverse(p, name, out);
     const struct snapshot_domain *d = snapshot_domain_of(snap, name->wire, name->len);
     if (out->n_at_address > 0 || d == NULL)
-        return 0;
+        return;
 
     out->is_local = true;
     out->is_static = is_static;
@@ -267,7 +264,7 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
     out->may_be_covered = d->has_wildcards || d->has_cuts;
     char text[DNS_NAME_MAX];
     if (d->is_reverse || !relative_text(text, name, d->apex.len))
-        return 0;
+        return;
     copy_service_label(text, out->service_label);
     out->is_service_static =
         is_static_name(p, d, "", out->service_label) || is_static_name(p, d, "*.", out->service_label);
@@ -275,10 +272,9 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
     out->is_all = ascii_has_prefix(text, LABEL_ALL ".");
     lookup_service(p, split_text(text), out);
     if (is_static || is_srv_name || out->is_all)
-        return 0;
+        return;
     if (!out->is_peers && !out->is_id && out->at.list != NULL)
         out->is_balanced = is_balanced(out->service, out->at.list);
-    return 0;
 }
 
 void publish_lookup_drop_service(struct publish_lookup *lookup)

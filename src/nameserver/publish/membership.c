@@ -51,7 +51,7 @@ static unsigned active_types(const struct member_view *view, uint8_t region, con
     return types;
 }
 
-/* Completes `name` from its members, and decides. `list` is NULL for an instance name, or after a lack of memory. */
+/* Completes `name` from its members, and decides. `list` is NULL for an instance name, or if there are no members. */
 static struct publish_membership judge(const struct publisher *p, const struct instance *i,
                                        const struct member_list *list, struct served_name name, bool has_standby)
 {

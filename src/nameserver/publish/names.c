@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "base/must.h"
+#include "base/xalloc.h"
 
 void pub_name_mark_dirty(struct publisher *p, struct pub_name *n)
 {
@@ -38,16 +38,13 @@ void pub_service_mark_dirty(struct publisher *p, struct pub_name *head)
         pub_name_mark_dirty(p, n);
 }
 
-int pub_name_open_draft(struct publisher *p, struct pub_name *n)
+void pub_name_open_draft(struct publisher *p, struct pub_name *n)
 {
     pub_name_mark_dirty(p, n);
     if (n->draft == NULL)
         n->draft = member_list_draft(name_list(&n->shared));
-    if (n->draft == NULL)
-        return ERR_NOMEM;
     if (n->has_old_regions)
-        return pub_regions_assign(p, n);
-    return 0;
+        pub_regions_assign(p, n);
 }
 
 /* ── creation and removal ── */
@@ -101,9 +98,7 @@ struct pub_name *pub_name_find_or_create(struct publisher *p, struct pub_name *h
         return n;
     size_t len = strlen(label);
     size_t size = offsetof(struct pub_name, shared.label) + len + 1;
-    n = calloc(1, MAX(size, sizeof(*n))); /* A short label fits in the struct's padding. */
-    if (n == NULL)
-        return NULL;
+    n = xcalloc(1, MAX(size, sizeof(*n))); /* A short label fits in the struct's padding. */
     list_init(&n->link);
     list_init(&n->dirty);
     n->region = REGION_UNSET;
@@ -126,8 +121,6 @@ struct pub_name *pub_service_ensure_name(struct publisher *p, struct service *s)
     if (s->publish != NULL)
         return s->publish;
     struct pub_name *head = pub_name_find_or_create(p, NULL, NAME_SERVICE, s->folded);
-    if (head == NULL)
-        return NULL;
     head->service = s;
     s->publish = head;
     return head;
@@ -245,20 +238,19 @@ static bool is_removed(const struct pub_name *n)
 }
 
 /* Updates the name's nodes if its layout has changed. With `is_add_only`, no node is removed, so the nodes must be
- * installed again later. Returns 0 or ERR_NOMEM. */
-static int apply_layout(struct publisher *p, struct snapshot *snap, struct pub_name *n, unsigned layout,
-                        bool is_add_only)
+ * installed again later. */
+static void apply_layout(struct publisher *p, struct snapshot *snap, struct pub_name *n, unsigned layout,
+                         bool is_add_only)
 {
     if (layout == n->layout)
-        return 0;
+        return;
     n->layout = (uint8_t)layout;
     if (is_add_only)
         layout |= LAYOUT_ADD_ONLY;
-    int rc = pub_name_install(p, snap, n, layout);
+    pub_name_install(p, snap, n, layout);
     answer_db_advance_version(p->db);
-    if (rc != 0 || is_add_only)
+    if (is_add_only)
         n->layout &= (uint8_t)~LAYOUT_KNOWN;
-    return rc;
 }
 
 /* Makes SRV records refer to an instance as all.ID.node while a host has the name ID.node. */
@@ -276,14 +268,10 @@ static void retarget_namesake(struct publisher *p, const struct snapshot *snap, 
 }
 
 /* Swaps in the name's draft, and applies its layout. */
-static int publish_existing(struct publisher *p, struct snapshot *snap, struct pub_name *n, bool is_add_only)
+static void publish_existing(struct publisher *p, struct snapshot *snap, struct pub_name *n, bool is_add_only)
 {
-    int rc = pub_name_open_draft(p, n);
-    if (rc != 0)
-        return rc;
-    rc = pub_regions_plan(p, n);
-    if (rc != 0)
-        return rc;
+    pub_name_open_draft(p, n);
+    pub_regions_plan(p, n);
     struct member *previous = n->draft->namesake;
     unsigned layout = complete_draft(n, pub_head(n)->service);
     if (pub_port_of_tag(p, pub_head(n), n->shared.label) != NULL)
@@ -293,43 +281,37 @@ static int publish_existing(struct publisher *p, struct snapshot *snap, struct p
         layout &= ~(unsigned)LAYOUT_EXISTS;
     swap_list(p, n, n->draft);
     n->draft = NULL;
-    rc = apply_layout(p, snap, n, layout, is_add_only);
+    apply_layout(p, snap, n, layout, is_add_only);
     if (is_stated)
         pub_stated_retarget(p, snap, n, previous);
     else if (name_is_of_node(&n->shared))
         retarget_namesake(p, snap, n);
-    return rc;
 }
 
-int pub_name_prepare(struct publisher *p, struct snapshot *next, struct pub_name *n)
+void pub_name_prepare(struct publisher *p, struct snapshot *next, struct pub_name *n)
 {
     if (is_removed(n))
-        return 0;
+        return;
     p->current_service = n->shared.service->label;
-    int rc = publish_existing(p, next, n, true);
+    publish_existing(p, next, n, true);
     p->current_service = NULL;
-    return rc;
 }
 
-int pub_name_publish(struct publisher *p, struct snapshot *snap, struct pub_name *n)
+void pub_name_publish(struct publisher *p, struct snapshot *snap, struct pub_name *n)
 {
     p->visits++;
     bool exists = !is_removed(n);
     if (exists) {
-        int rc = pub_nodes_review_label(p, snap, n);
-        if (rc == 0)
-            rc = publish_existing(p, snap, n, false);
-        if (rc != 0)
-            return rc;
+        pub_nodes_review_label(p, snap, n);
+        publish_existing(p, snap, n, false);
     }
     list_remove(&n->dirty);
     n->is_urgent = false;
     /* A service waits for its other names. Retiring the last of them marks it again. */
     bool has_other_names = n == pub_head(n) && !list_is_empty(&n->link);
     if (!exists && !has_other_names) {
-        must(pub_name_install(p, snap, n, 0) == 0);
+        pub_name_install(p, snap, n, 0);
         pub_name_retire(p, n);
-        return pub_nodes_review_label(p, snap, n); /* `n` stays readable until the end of the flush. */
+        pub_nodes_review_label(p, snap, n); /* `n` stays readable until the end of the flush. */
     }
-    return 0;
 }

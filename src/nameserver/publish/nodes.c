@@ -51,49 +51,40 @@ struct host_record {
 };
 
 /* Publishes a static name with at most one record. The caller retires the template that it replaces. */
-static int publish_record(struct publisher *p, struct snapshot *snap, const struct dns_name *apex,
-                          const struct dns_name *name, struct host_record record)
+static void publish_record(struct publisher *p, struct snapshot *snap, const struct dns_name *apex,
+                           const struct dns_name *name, struct host_record record)
 {
     template_source_reset(&p->source);
     if (record.type != 0) {
-        if (template_source_begin_set(&p->source, record.type, snap->domains[0].failover.ttl_s) == NULL) /* [dns] ttl */
-            return ERR_NOMEM;
+        template_source_begin_set(&p->source, record.type, snap->domains[0].failover.ttl_s); /* [dns] ttl */
         struct template_rr *rr = template_source_begin_rr(&p->source);
         buf_append(&p->source.bytes, record.rdata, record.len);
         template_source_end_rr(&p->source, rr);
     }
-    struct node_state state = {.role = NODE_PLAIN};
-    struct answer_node *n;
-    if (template_new(&p->source, &state.tmpl) != 0)
-        return ERR_NOMEM;
-    if (snapshot_publish(p->db, snap, apex, name, 0, &state, &n) != 0) {
-        template_free(state.tmpl);
-        return ERR_NOMEM;
-    }
+    const struct node_state state = {.tmpl = template_new(&p->source), .role = NODE_PLAIN};
+    struct answer_node *n = snapshot_publish(p->db, snap, apex, name, 0, &state);
     n->is_host = true;
-    return 0;
 }
 
-/* Adds, updates or removes a name, unless a zone file has it. Returns 0 or ERR_NOMEM. */
-static int set_record(struct publisher *p, struct snapshot *snap, const struct dns_name *apex,
-                      const struct dns_name *name, struct host_record record)
+/* Adds, updates or removes a name, unless a zone file has it. */
+static void set_record(struct publisher *p, struct snapshot *snap, const struct dns_name *apex,
+                       const struct dns_name *name, struct host_record record)
 {
     struct answer_node *n = snapshot_get(p->db, snap, name, 0);
     bool is_published = n != NULL && n->is_published;
     if (is_published && !n->is_host)
-        return 0;
+        return;
     struct response_template *old = is_published ? atomic_load(&n->tmpl) : NULL;
     bool exists = record.type != 0 || record.is_held;
-    if (exists && publish_record(p, snap, apex, name, record) != 0)
-        return ERR_NOMEM;
-    if (!exists && is_published)
+    if (exists)
+        publish_record(p, snap, apex, name, record);
+    else if (is_published)
         snapshot_unpublish(p->db, snap, apex, n);
     if (exists != is_published)
         p->zone_version++;
     if (old != NULL)
         retire(&p->db->batch, &old->retired);
     p->visits++;
-    return 0;
 }
 
 /* Returns true if the service `node` has an instance with the host's name as its ID, and with no other address. */
@@ -145,8 +136,8 @@ static const char *address_of(const struct publisher *p, const struct snapshot *
     return c != NULL && !yields_to_service(p, snap, d, c) ? c->parts[CLAIM_ADDRESS].text : "";
 }
 
-/* Updates the name of a cluster node or a host in each forward domain. Returns 0 or ERR_NOMEM. */
-static int build_name(struct publisher *p, struct snapshot *snap, const char *host)
+/* Updates the name of a cluster node or a host in each forward domain. */
+static void build_name(struct publisher *p, struct snapshot *snap, const char *host)
 {
     for (const struct snapshot_domain *d = snap->domains; d < snap->domains + snap->n_domains; d++) {
         struct dns_name name;
@@ -160,12 +151,10 @@ static int build_name(struct publisher *p, struct snapshot *snap, const char *ho
                               : (struct host_record){.type = DNS_AAAA, .rdata = a.v6, .len = sizeof(a.v6)};
         struct pub_name *shadowed = pub_name_at(p, d, &name);
         record.is_held = shadowed != NULL && !is_node_domain(&d->apex) && is_held_for_host(p, host);
-        if (set_record(p, snap, &d->apex, &name, record) != 0)
-            return ERR_NOMEM;
+        set_record(p, snap, &d->apex, &name, record);
         if (shadowed != NULL)
             pub_name_reinstall(p, shadowed);
     }
-    return 0;
 }
 
 /* Finds the PTR target for an address. Returns false unless a host has the address, and its name resolves to it. */
@@ -184,11 +173,10 @@ static bool find_target(const struct publisher *p, const struct snapshot *snap, 
     return namesake != NULL && strcmp(spec_target(namesake->spec, NULL, text), address) == 0;
 }
 
-/* Updates the name and the reverse name that `c` claims, whichever host has them. Returns 0 or ERR_NOMEM. */
-static int build_claim(struct publisher *p, struct snapshot *snap, const struct host_claim *c)
+/* Updates the name and the reverse name that `c` claims, whichever host has them. */
+static void build_claim(struct publisher *p, struct snapshot *snap, const struct host_claim *c)
 {
-    if (build_name(p, snap, c->parts[CLAIM_NAME].text) != 0)
-        return ERR_NOMEM;
+    build_name(p, snap, c->parts[CLAIM_NAME].text);
     struct dns_name name, target;
     struct host_record record = {0};
     if (registry_may_use(p->registry, FEATURE_HOST_NAMES) &&
@@ -196,32 +184,28 @@ static int build_claim(struct publisher *p, struct snapshot *snap, const struct 
         record = (struct host_record){.type = DNS_PTR, .rdata = target.wire, .len = target.len};
     must(pub_reverse_name(c->parts[CLAIM_ADDRESS].text, &name));
     /* As its own apex, the name gets no parents, which would hide the wildcards of a reverse zone. */
-    return set_record(p, snap, &name, &name, record);
+    set_record(p, snap, &name, &name, record);
 }
 
-int pub_nodes_build(struct publisher *p, struct snapshot *snap)
+void pub_nodes_build(struct publisher *p, struct snapshot *snap)
 {
     for (const struct node_info *node = p->nodes != NULL ? p->nodes->self : NULL; node != NULL; node = node->next)
-        if (build_name(p, snap, node->name) != 0)
-            return ERR_NOMEM;
+        build_name(p, snap, node->name);
     for (const struct host_claim *c = NULL; (c = registry_next_claim(p->registry, c)) != NULL;)
-        if (build_claim(p, snap, c) != 0)
-            return ERR_NOMEM;
+        build_claim(p, snap, c);
     const struct pub_name *head = pub_name_find(p, NULL, NAME_SERVICE, NODE_LABEL);
     if (head == NULL)
-        return 0;
+        return;
     LIST_FOR_EACH (const struct pub_name, n, &head->link, link)
-        if (pub_nodes_review_label(p, snap, n) != 0)
-            return ERR_NOMEM;
-    return 0;
+        pub_nodes_review_label(p, snap, n);
 }
 
-int pub_nodes_review_label(struct publisher *p, struct snapshot *snap, const struct pub_name *n)
+void pub_nodes_review_label(struct publisher *p, struct snapshot *snap, const struct pub_name *n)
 {
     bool is_label = n->shared.kind == NAME_LABEL || n->shared.kind == NAME_STATED_ID;
     if (!is_label || !name_is_of_node(&n->shared) || !node_name_is_valid(n->shared.label))
-        return 0;
-    return build_name(p, snap, n->shared.label);
+        return;
+    build_name(p, snap, n->shared.label);
 }
 
 void pub_nodes_note_token(struct publisher *p)
@@ -237,21 +221,18 @@ bool pub_nodes_are_outdated(const struct publisher *p)
     return publisher_snapshot(p) != NULL && (has_new_level || registry_changed_claim(p->registry) != NULL);
 }
 
-int pub_nodes_update(struct publisher *p)
+void pub_nodes_update(struct publisher *p)
 {
     const struct host_claim *c = registry_changed_claim(p->registry);
     p->serial.is_outdated = true;
     p->zone_version++;
     if (c != NULL) {
-        if (build_claim(p, publisher_snapshot(p), c) != 0)
-            return ERR_NOMEM;
+        build_claim(p, publisher_snapshot(p), c);
         registry_pop_changed_claim(p->registry);
     } else {
-        if (pub_nodes_build(p, publisher_snapshot(p)) != 0)
-            return ERR_NOMEM;
+        pub_nodes_build(p, publisher_snapshot(p));
         p->has_host_pointers = registry_may_use(p->registry, FEATURE_HOST_NAMES);
     }
-    return 0;
 }
 
 void pub_nodes_note_label(struct publisher *p, const struct pub_name *head, const char *label)
@@ -260,14 +241,13 @@ void pub_nodes_note_label(struct publisher *p, const struct pub_name *head, cons
         registry_review_name(p->registry, label);
 }
 
-int publish_nodes(struct publisher *p, const struct node_list *nodes, const struct buf *own_addresses)
+void publish_nodes(struct publisher *p, const struct node_list *nodes, const struct buf *own_addresses)
 {
     struct snapshot *snap = publisher_snapshot(p);
     p->nodes = nodes;
     p->own_addresses = own_addresses;
     p->serial.is_outdated = true;
     p->zone_version++;
-    if (snap == NULL)
-        return 0;
-    return pub_nodes_build(p, snap);
+    if (snap != NULL)
+        pub_nodes_build(p, snap);
 }

@@ -234,8 +234,6 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
         return err_set(e, ERR_NOTFOUND, "unknown service \"%s\"", rq->service);
     if (publish_is_withheld(p, s->folded))
         return err_set(e, ERR_NOTFOUND, "service \"%s\" has crashed this server; see `rollcall alerts`", rq->service);
-    if (pub_sync(p) != 0)
-        return err_set_code(e, ERR_NOMEM);
     struct candidates c = {.service = s};
     if (!set_filters(p, rq, &c))
         return no_candidates(&c, rq, e);

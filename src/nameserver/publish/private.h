@@ -59,7 +59,6 @@ struct pub_name {
     struct pub_regions *regions; /* Owned; may be NULL. */
     uint32_t pick;               /* Round-robin counter of the PICK command. */
     uint8_t layout;              /* The enum pub_layout for which the nodes were installed. */
-    bool needs_sync : 1;         /* For NAME_SERVICE: an allocation failed, so all instances must be updated. */
     bool is_urgent : 1;          /* `dirty` is in publisher->dirty. */
     bool has_old_regions : 1;    /* The slots have the regions of an earlier snapshot. */
     uint8_t region;              /* The region of all members so far, REGION_MIXED or REGION_UNSET. */
@@ -82,7 +81,6 @@ struct publisher {
     struct map names;
     struct list dirty;
     struct list background;       /* Names that only a reload has outdated. Each flush publishes some of them. */
-    struct member *unlinking;     /* Former members that may still be in drafts, linked by `retired`. */
     struct retire_batch replaced; /* Members and chunks that only the published lists of dirty names refer to. */
     struct {
         struct map names;
@@ -99,9 +97,7 @@ struct publisher {
     struct dns_name own_subdomain; /* From publish_options. */
     uint64_t visits;               /* See publish_visits. */
     bool has_host_pointers;        /* The reverse names of hosts are published. */
-    bool needs_sync;               /* Some service needs to be synchronised, or has no pub_name. */
     uint64_t now_ms;               /* Time of the latest flush (lease clock). */
-    uint64_t retry_ms;             /* When to retry a failed flush, or 0 if the latest one succeeded. */
     uint64_t stalled_since_ms;     /* Monotonic time at which publishing stalled, or 0 if it is not stalled. */
     struct buf reload_key;         /* The serialised options from which the current snapshot was built. */
     struct regions *regions;       /* Region map of the current snapshot, or NULL. */
@@ -139,10 +135,10 @@ static inline const struct member_list *pub_latest_list(const struct pub_name *n
 struct pub_name *pub_name_find(const struct publisher *p, const struct pub_name *head, enum member_name_kind kind,
                                const char *label);
 /* Returns the name with this normalised label. A missing one is created and queued for the next flush. `head` is the
- * name of its service, or NULL for NAME_SERVICE. Returns NULL if out of memory. */
+ * name of its service, or NULL for NAME_SERVICE. */
 struct pub_name *pub_name_find_or_create(struct publisher *p, struct pub_name *head, enum member_name_kind kind,
                                          const char *label);
-/* Returns the name of a service, which it creates and links to the service if necessary, or NULL if out of memory. */
+/* Returns the name of a service, which it creates and links to the service if necessary. */
 struct pub_name *pub_service_ensure_name(struct publisher *p, struct service *s);
 /* Queues a name for the next flush, unless it is already queued for it. It leaves the background queue if it is
  * there. */
@@ -156,38 +152,34 @@ void pub_name_reinstall(struct publisher *p, struct pub_name *n);
 void pub_service_mark_dirty(struct publisher *p, struct pub_name *head);
 /* Queues a name to be published in the background, over the next flushes, unless it is already queued. */
 void pub_name_defer(struct publisher *p, struct pub_name *n);
-/* Queues the name for the next flush, and makes sure that it has a draft of its member list with the current regions.
- * Returns 0 or ERR_NOMEM. */
-int pub_name_open_draft(struct publisher *p, struct pub_name *n) MUST_CHECK;
+/* Queues the name for the next flush, and ensures that it has a draft of its member list with the current regions. */
+void pub_name_open_draft(struct publisher *p, struct pub_name *n);
 /* Publishes the member list of a queued name and takes it off its queue. A name that has ceased to exist loses its
- * nodes and is retired instead; that of a service first waits for its tags and ports. On ERR_NOMEM it stays queued. */
-int pub_name_publish(struct publisher *p, struct snapshot *snap, struct pub_name *n) MUST_CHECK;
+ * nodes and is retired instead; that of a service first waits for its tags and ports. */
+void pub_name_publish(struct publisher *p, struct snapshot *snap, struct pub_name *n);
 /* Publishes a queued name's member list and adds its nodes to `next`, a snapshot that is not visible yet. It removes no
- * node, skips a name that has ceased to exist, and leaves the name queued. Returns 0 or ERR_NOMEM. */
-int pub_name_prepare(struct publisher *p, struct snapshot *next, struct pub_name *n) MUST_CHECK;
+ * node, skips a name that has ceased to exist, and leaves the name queued. */
+void pub_name_prepare(struct publisher *p, struct snapshot *next, struct pub_name *n);
 /* Retires a name and its list, but not its nodes or members. A service's other names must be retired first. */
 void pub_name_retire(struct publisher *p, struct pub_name *n);
 
 /* instances.c: the members of those names. */
-/* Makes the published state of an instance match the registry. After ERR_NOMEM, call it again later. */
-int pub_instance_update(struct publisher *p, struct pub_name *head, struct instance *i) MUST_CHECK;
-/* Removes an instance, which need not have a spec any more. If memory runs out, the next flush completes the
- * removal. */
+/* Makes the published state of an instance match the registry. */
+void pub_instance_update(struct publisher *p, struct pub_name *head, struct instance *i);
+/* Removes an instance, which need not have a spec any more. */
 void pub_instance_remove(struct publisher *p, struct instance *i);
 /* Publishes the new lease deadline of an instance. If it is earlier than before, queues the instance's names for the
  * next flush. */
 void pub_instance_renewed(struct publisher *p, const struct instance *i);
-/* Recovers from allocation failures and applies deferred updates, if p->needs_sync is set: removes former members from
- * the drafts, and updates all instances of the services that need it. Returns 0 or ERR_NOMEM. */
-int pub_sync(struct publisher *p) MUST_CHECK;
+/* Adds a service whose effects the publisher has skipped, with all its instances. */
+void pub_service_add(struct publisher *p, struct service *s);
 /* Queues a member to be freed with `batch`, which also releases its references. */
 void pub_member_retire(struct retire_batch *batch, struct member *m);
 /* Queues all names that serve the member for the next flush. */
 void pub_member_mark_dirty(struct publisher *p, const struct member *m);
-typedef int pub_name_fn(struct publisher *p, struct pub_name *n, member_slot slot);
-/* Calls `each` for the names that list the member, until it returns an error. Missing names are created if
- * `may_create` is set, which can cause ERR_NOMEM, and are skipped otherwise. */
-int pub_member_names(struct publisher *p, member_slot slot, bool may_create, pub_name_fn *each) MUST_CHECK;
+typedef void pub_name_fn(struct publisher *p, struct pub_name *n, member_slot slot);
+/* Calls `each` for the names that list the member. Missing names are created with `may_create`, or else skipped. */
+void pub_member_names(struct publisher *p, member_slot slot, bool may_create, pub_name_fn *each);
 
 /* stated.c: converts the slot of a current member for the list of its stated ID. */
 member_slot pub_stated_slot(member_slot slot);
@@ -205,8 +197,8 @@ struct member_selection pub_served_members(const struct member_list *list, const
 struct served_name pub_served_name(const struct member_list *list, const struct service *s);
 
 /* service.c: creates and removes nodes in every domain of the snapshot, so that the name has those that an enum
- * pub_layout requires. Returns 0 or ERR_NOMEM; removal alone cannot fail. */
-int pub_name_install(struct publisher *p, struct snapshot *snap, struct pub_name *n, unsigned layout) MUST_CHECK;
+ * pub_layout requires. */
+void pub_name_install(struct publisher *p, struct snapshot *snap, struct pub_name *n, unsigned layout);
 /* Returns true if a static name shadows LABEL.SERVICE in any domain. */
 bool pub_label_is_static(const struct publisher *p, const struct snapshot *snap, const struct pub_name *n);
 
@@ -230,11 +222,11 @@ uint8_t pub_region_of_client(const struct regions *r, const uint8_t *address, si
 void pub_regions_count(const struct publisher *p, struct pub_name *n, member_slot old, member_slot slot);
 /* Returns the slot with the member's current region. `regions` is a struct regions, or NULL. */
 member_slot pub_slot_with_region(const void *regions, member_slot slot);
-/* Gives all slots of the name's draft their current region. Returns 0 or ERR_NOMEM. */
-int pub_regions_assign(struct publisher *p, struct pub_name *n) MUST_CHECK;
+/* Gives all slots of the name's draft their current region. */
+void pub_regions_assign(struct publisher *p, struct pub_name *n);
 /* Gives the name's draft a new spillover plan, or none unless its members have been in different regions. Also updates
- * its baselines and, for a service, the spillover state that is reported. Returns 0 or ERR_NOMEM. */
-int pub_regions_plan(struct publisher *p, struct pub_name *n) MUST_CHECK;
+ * its baselines and, for a service, the spillover state that is reported. */
+void pub_regions_plan(struct publisher *p, struct pub_name *n);
 /* Fills `regions` with each region's fallback list, and with the expected and healthy weight of the name's members in
  * it. The weights are multiplied by the number of regions, so that members without a region divide equally. */
 void pub_regions_weigh(const struct publisher *p, const struct pub_name *n, struct spillover_region *regions);
@@ -271,28 +263,28 @@ static inline bool name_is_of_node(const struct member_name *name)
     return strcmp(name->service->label, NODE_LABEL) == 0;
 }
 
-/* nodes.c: adds, updates or removes the names of all cluster nodes and hosts. Returns 0 or ERR_NOMEM. */
-int pub_nodes_build(struct publisher *p, struct snapshot *snap) MUST_CHECK;
+/* nodes.c: adds, updates or removes the names of all cluster nodes and hosts. */
+void pub_nodes_build(struct publisher *p, struct snapshot *snap);
 bool pub_nodes_are_outdated(const struct publisher *p);
-int pub_nodes_update(struct publisher *p) MUST_CHECK; /* Does one step of that work. Returns 0 or ERR_NOMEM. */
+void pub_nodes_update(struct publisher *p); /* Does one step of that work. */
 /* Call it when a service gains or loses a normalised tag or ID, because the service `node` competes with the hosts. */
 void pub_nodes_note_label(struct publisher *p, const struct pub_name *head, const char *label);
-/* If `n` is a tag or an ID of that service, decides whether a host has the name instead. Returns 0 or ERR_NOMEM. */
-int pub_nodes_review_label(struct publisher *p, struct snapshot *snap, const struct pub_name *n) MUST_CHECK;
+/* If `n` is a tag or an ID of that service, decides whether a host has the name instead. */
+void pub_nodes_review_label(struct publisher *p, struct snapshot *snap, const struct pub_name *n);
 void pub_nodes_note_token(struct publisher *p); /* A token has changed, and so may have the invited names. */
 bool pub_reverse_name(const char *address, struct dns_name *out); /* Returns false unless it is an IP address. */
 
-/* virtual.c: copies the virtual addresses. Returns 0 or ERR_NOMEM. Call pub_virtuals_fini in either case. */
-int pub_virtuals_init(struct pub_virtuals *t, const struct publish_options *o) MUST_CHECK;
+/* virtual.c: copies the virtual addresses. */
+void pub_virtuals_init(struct pub_virtuals *t, const struct publish_options *o);
 void pub_virtuals_fini(struct pub_virtuals *t);
 /* Appends the domain to a spelling of config_virtual.name. Returns false if the result is too long. */
 bool pub_virtual_name(const char *labels, const struct snapshot_domain *d, struct dns_name *out);
 
-/* static.c: adds zone file, apex and virtual names to a new snapshot. Returns 0, ERR_NOMEM or ERR_SPACE. */
-int pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o) MUST_CHECK;
+/* static.c: adds zone file, apex and virtual names to a new snapshot. */
+void pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o);
 
 /* failed.c: called when a service leaves the registry. Forgets any earlier failure, and remembers this one for a day if
- * the last instance expired or was removed and a zone has wildcards. Without memory, nothing is remembered. */
+ * the last instance expired or was removed and a zone has wildcards. */
 void pub_failed_update(struct publisher *p, const char *folded, enum change_kind kind);
 /* Forgets the failed services whose time has passed, and the oldest ones while there are too many. */
 void pub_failed_expire(struct publisher *p, uint64_t now_ms);
@@ -304,7 +296,7 @@ void pub_serial_update(struct publisher *p, uint64_t mono_ms);
 void pub_serial_configure(struct publisher *p, const struct loop_time *clock, bool has_changed);
 
 /* reload_key.c: serialises all options that a snapshot is built from. If the bytes are unchanged, a reload can keep the
- * snapshot. The caller must check out->failed. */
+ * snapshot. */
 void pub_reload_key_write(struct buf *out, const struct publish_options *o);
 
 /* Returns the configured minimum TTL, raised to at least one second. */
@@ -313,8 +305,8 @@ static inline uint32_t publish_ttl_floor_s(const struct publish_options *o)
     return MAX(o->ttl_min_s, 1);
 }
 
-/* publish.c: publishes the dirty names. Returns 0 or ERR_NOMEM. */
-int pub_flush_names(struct publisher *p) MUST_CHECK;
+/* publish.c: publishes the dirty names. */
+void pub_flush_names(struct publisher *p);
 /* Builds NAME.node.DOMAIN, or NAME.DOMAIN in a domain such as node.consul. Returns false if the name is invalid. */
 bool pub_node_name(const char *node, const struct dns_name *apex, struct dns_name *out);
 

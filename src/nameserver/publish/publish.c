@@ -2,24 +2,22 @@
  * in (names.c). The cost depends on the names of the changed instances, not on the size of their services or on which
  * names clients query.
  *
- * If memory runs out in an effect, a later flush updates the whole service from the registry. In a flush, the name
- * stays dirty, serves its old data and is retried after RETRY_MS. A worker that stalls in an RCU read section prevents
- * freeing; above PUBLISH_RETIRED_MAX, publishing stops as if memory had run out. */
+ * A worker that stalls in an RCU read section prevents freeing. Above PUBLISH_RETIRED_MAX, a flush publishes nothing:
+ * the names stay dirty and serve their old data, and further changes edit the same drafts. */
 #include "nameserver/publish/private.h"
 
 #include <stdlib.h>
 
 #include "base/clock.h"
 #include "base/hash.h"
+#include "base/xalloc.h"
 
-#define RETRY_MS          100
+#define STALL_CHECK_MS    100  /* Interval of the flushes while publishing is stalled. */
 #define BACKGROUND_VISITS 1024 /* Work per flush on the names that a reload has outdated: about a millisecond. */
 
-int publisher_new(struct answer_db *db, struct registry *r, struct publisher **out)
+struct publisher *publisher_new(struct answer_db *db, struct registry *r)
 {
-    struct publisher *p = calloc(1, sizeof(*p));
-    if (p == NULL)
-        return ERR_NOMEM;
+    struct publisher *p = xcalloc(1, sizeof(*p));
     p->db = db;
     p->registry = r;
     p->key = hash_mix(db->key, UINT64_C(0x9fb21c651e98df25));
@@ -30,8 +28,7 @@ int publisher_new(struct answer_db *db, struct registry *r, struct publisher **o
     list_init(&p->unreported);
     list_init(&p->failed.order);
     template_source_init(&p->source);
-    *out = p;
-    return 0;
+    return p;
 }
 
 /* Detaches a service and its instances from the publisher, and queues their members in p->replaced to be freed. */
@@ -58,11 +55,6 @@ void publisher_free(struct publisher *p)
         pub_name_retire(p, head);
         retire_free_all(&p->replaced);
     }
-    while (p->unlinking != NULL) {
-        struct member *m = p->unlinking;
-        p->unlinking = (struct member *)m->retired.next;
-        pub_member_retire(&p->replaced, m);
-    }
     retire_free_all(&p->replaced);
     pub_failed_expire(p, UINT64_MAX);
     while (p->db->withheld != NULL) {
@@ -80,15 +72,7 @@ void publisher_free(struct publisher *p)
 
 /* ── registry effects ── */
 
-/* Makes the next flush update all instances of the service from the registry. */
-static void request_sync(struct publisher *p, struct pub_name *head)
-{
-    p->needs_sync = true;
-    head->needs_sync = true;
-}
-
-/* Applies a change of one instance to the member lists. A deregistration also lowers its region's baseline weight. If
- * memory runs out, the next flush catches up. */
+/* Applies a change of one instance to the member lists. A deregistration also lowers its region's baseline weight. */
 static void effect_instance(struct publisher *p, struct pub_name *head, const struct registry_change *x)
 {
     struct instance *i = x->instance;
@@ -96,8 +80,8 @@ static void effect_instance(struct publisher *p, struct pub_name *head, const st
         pub_regions_deregistered(p, i);
     if (x->is_removed || i->spec == NULL) /* A later effect of the same step may report the removal. */
         pub_instance_remove(p, i);
-    else if (pub_instance_update(p, head, i) != 0)
-        request_sync(p, head);
+    else
+        pub_instance_update(p, head, i);
 }
 
 /* Handles a service-level change: creation, a new policy, or shadowing by a static name. Queues the service's names
@@ -115,15 +99,11 @@ static void effect_service(struct publisher *p, struct pub_name *head)
 }
 
 /* Applies a change of an instance or a service. If the service leaves the registry with it, records whether it failed
- * and queues its names for removal. If memory runs out, the next flush catches up. */
+ * and queues its names for removal. */
 static void effect_change(struct publisher *p, const struct registry_change *x)
 {
     struct service *service = x->service;
     struct pub_name *head = pub_service_ensure_name(p, service);
-    if (head == NULL) { /* Out of memory. No instance of this service has a member, so nothing needs undoing. */
-        p->needs_sync = true;
-        return;
-    }
     if (x->instance != NULL)
         effect_instance(p, head, x);
     else
@@ -156,40 +136,33 @@ void publish_effect(struct publisher *p, const struct effect *x)
 
 /* ── flush ── */
 
-/* Publishes the first name of a queue that is not empty, which takes it off the queue. Returns 0 or ERR_NOMEM. */
-static int publish_first(struct publisher *p, struct list *queue)
+/* Publishes the first name of a queue that is not empty, which takes it off the queue. */
+static void publish_first(struct publisher *p, struct list *queue)
 {
     struct pub_name *n = CONTAINER_OF(queue->next, struct pub_name, dirty);
     p->current_service = n->shared.service->label;
-    int rc = pub_name_publish(p, publisher_snapshot(p), n);
+    pub_name_publish(p, publisher_snapshot(p), n);
     p->current_service = NULL;
-    return rc;
 }
 
 /* Publishes all dirty names, including those that become dirty meanwhile, and a bounded part of the background. */
-int pub_flush_names(struct publisher *p)
+void pub_flush_names(struct publisher *p)
 {
-    int rc = pub_sync(p);
-    if (rc != 0)
-        return rc;
     uint64_t background_visits = 0; /* Counted separately, so that they advance however many names are dirty. */
     for (;;) {
         if (pub_nodes_are_outdated(p)) {
-            rc = pub_nodes_update(p);
+            pub_nodes_update(p);
         } else if (!list_is_empty(&p->dirty)) {
-            rc = publish_first(p, &p->dirty);
+            publish_first(p, &p->dirty);
         } else if (!list_is_empty(&p->background) && background_visits < BACKGROUND_VISITS) {
             uint64_t before = p->visits;
-            rc = publish_first(p, &p->background);
+            publish_first(p, &p->background);
             background_visits += p->visits - before;
         } else {
             break;
         }
-        if (rc != 0)
-            return rc;
     }
     retire_move(&p->db->batch, &p->replaced);
-    return 0;
 }
 
 bool publish_is_catching_up(const struct publisher *p)
@@ -200,7 +173,7 @@ bool publish_is_catching_up(const struct publisher *p)
 /* Returns true if a flush has work to do, including that in the background. */
 static bool has_dirty(const struct publisher *p)
 {
-    return p->needs_sync || !list_is_empty(&p->dirty) || publish_is_catching_up(p) || pub_nodes_are_outdated(p);
+    return !list_is_empty(&p->dirty) || publish_is_catching_up(p) || pub_nodes_are_outdated(p);
 }
 
 /* Frees the retired memory that no worker can still read. Returns true if work is pending but too much is still waiting
@@ -237,22 +210,19 @@ int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
         if (is_stalled)
             rc = ERR_UNAVAILABLE;
         else
-            rc = pub_flush_names(p);
+            pub_flush_names(p);
         pub_failed_expire(p, now_ms);
         pub_spillover_report(p);
     }
     pub_serial_update(p, mono_ms);
-    p->retry_ms = 0;
-    if (rc != 0)
-        p->retry_ms = now_ms + RETRY_MS;
     rcu_flush(&db->rcu, &db->batch);
     return rc;
 }
 
 uint64_t publish_next_ms(const struct publisher *p)
 {
-    if (p->retry_ms != 0)
-        return p->retry_ms;
+    if (p->stalled_since_ms != 0)
+        return p->now_ms + STALL_CHECK_MS;
     if (has_dirty(p))
         return 0; /* At once. */
     return clock_earlier(pub_regions_next_ms(p), pub_spillover_next_ms(p));

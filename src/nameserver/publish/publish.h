@@ -46,22 +46,22 @@ struct publish_options {
     const struct loop_time *serial_clock;
 };
 
-/* Creates a publisher, which borrows the database and the registry. Returns 0 or ERR_NOMEM. */
-int publisher_new(struct answer_db *db, struct registry *r, struct publisher **out) MUST_CHECK;
+/* Creates a publisher, which borrows the database and the registry. */
+struct publisher *publisher_new(struct answer_db *db, struct registry *r);
 /* Frees the publisher. Call after the workers have stopped and before answer_db_free and registry_free. */
 void publisher_free(struct publisher *p);
-/* Applies domains, static records and options at startup or on reload, or changes nothing if it fails. Costs O(static
- * records), plus a pass over the names if those changed. In a large registry, new policies and regions reach some names
- * only in later flushes; publish_is_catching_up returns true until then. */
-int publish_configure(struct publisher *p, const struct publish_options *o, uint64_t now_ms) MUST_CHECK;
+/* Applies domains, static records and options at startup or on reload. Costs O(static records), plus a pass over the
+ * names if those changed. In a large registry, new policies and regions reach some names only in later flushes;
+ * publish_is_catching_up returns true until then. */
+void publish_configure(struct publisher *p, const struct publish_options *o, uint64_t now_ms);
 /* Returns true while names that a reload has outdated are still waiting to be published in the background. */
 bool publish_is_catching_up(const struct publisher *p);
 /* Applies an EFFECT_CHANGE or EFFECT_LEASE in O(names of the instance), notes the EFFECT_SETTING of a token, and
- * ignores other effects. If memory runs out, a later flush catches up. */
+ * ignores other effects. */
 void publish_effect(struct publisher *p, const struct effect *x);
 /* Publishes the dirty names. Call once per event loop iteration, before replies are sent. Workers derive the
- * lease clock from the difference between `now_ms` and the monotonic time `mono_ms`. Returns 0, ERR_NOMEM, or
- * ERR_UNAVAILABLE while publishing is stalled. After an error, some names serve their old data until a later flush. */
+ * lease clock from the difference between `now_ms` and the monotonic time `mono_ms`. Returns 0, or ERR_UNAVAILABLE
+ * while publishing is stalled. The dirty names then serve their old data until a later flush. */
 int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms) MUST_CHECK;
 /* Limit on the retired bytes queued for the next RCU grace period; one flush may overshoot it. Above it, publishing
  * stalls and names stay dirty, because memory use would grow until the stalled worker resumes. Workers are normally
@@ -83,8 +83,8 @@ uint64_t publish_visits(const struct publisher *p);
 /* Returns the normalised name of the service that is being published, or NULL. Async-signal-safe. */
 const char *publish_current_service(const struct publisher *p);
 /* Keeps a service out of DNS: its names get SERVFAIL unless a static name hides them. Call it at most once for a
- * normalised name, before the first effect and before the workers start. Returns 0 or ERR_NOMEM. */
-int publish_withhold(struct publisher *p, const char *folded) MUST_CHECK;
+ * normalised name, before the first effect and before the workers start. */
+void publish_withhold(struct publisher *p, const char *folded);
 bool publish_is_withheld(const struct publisher *p, const char *folded);
 /* Publishes a withheld service at once. Call it after publish_configure, and not between the effects of a step. */
 void publish_release(struct publisher *p, const char *folded);
@@ -116,8 +116,8 @@ bool publish_has_spillover(const struct service *s, size_t region);
 uint64_t publish_spillover_count(const struct publisher *p, size_t region);
 
 /* Publishes NAME.node.DOMAIN for each listed node; call it again when the list changes. Borrows both arguments.
- * `own_addresses` has this host's IP addresses between commas, as in ",10.0.0.5,::1,". Returns 0 or ERR_NOMEM. */
-int publish_nodes(struct publisher *p, const struct node_list *nodes, const struct buf *own_addresses) MUST_CHECK;
+ * `own_addresses` has this host's IP addresses between commas, as in ",10.0.0.5,::1,". */
+void publish_nodes(struct publisher *p, const struct node_list *nodes, const struct buf *own_addresses);
 
 /* Wraps spec_new for an instance that registers with this server. If neither its attributes nor its address give
  * a region, the instance keeps its previous region or gets this server's. In a cluster, NODE, BOUND and OWN_ADDRESS
@@ -140,7 +140,7 @@ struct publish_pick {
     uint16_t port;
 };
 /* Selects one instance for the PICK command, with the same load balancing as DNS, and advances the name's rotation if
- * it uses one. Returns 0, ERR_NOMEM, or ERR_NOTFOUND with the reason in `e` if the service is unknown or no instance is
+ * it uses one. Returns 0, or ERR_NOTFOUND with the reason in `e` if the service is unknown or no instance is
  * eligible. */
 int publish_pick(struct publisher *p, const struct pick_request *rq, struct publish_pick *out,
                  struct err *e) MUST_CHECK;
@@ -165,9 +165,8 @@ struct publish_lookup {
     const struct instance *only;      /* This and `at` are the private iterator state of publish_lookup_next. */
     struct member_cursor at;
 };
-/* Describes what a lower-case name refers to, after applying any deferred updates to the member lists. The result is
- * valid until the next registry change. Returns 0, also for an unknown name, or ERR_NOMEM. */
-int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out) MUST_CHECK;
+/* Describes what a lower-case name refers to, if anything. The result is valid until the next registry change. */
+void publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out);
 /* Makes the result that of a name whose service is not registered. */
 void publish_lookup_drop_service(struct publish_lookup *lookup);
 /* Returns the next instance of the name, served or not, or NULL after the last one. */

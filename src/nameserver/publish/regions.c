@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/must.h"
+#include "base/xalloc.h"
 
 #define REPLAN_MS       60000 /* Interval at which a baseline can decay. */
 #define SLOTS_PER_VISIT 8     /* Assigning regions to so many slots takes about as long as one list edit. */
@@ -118,10 +118,9 @@ member_slot pub_slot_with_region(const void *regions, member_slot slot)
     return member_slot_new(m, flags, region) | slot_mark(slot);
 }
 
-int pub_regions_assign(struct publisher *p, struct pub_name *n)
+void pub_regions_assign(struct publisher *p, struct pub_name *n)
 {
-    if (member_list_map(&n->draft, pub_slot_with_region, p->regions, &p->replaced) != 0)
-        return ERR_NOMEM;
+    member_list_map(&n->draft, pub_slot_with_region, p->regions, &p->replaced);
     for (size_t k = 0; n->regions != NULL && k < p->regions->n; k++) {
         n->regions->by_region[k].expected = 0;
         n->regions->by_region[k].up = n->regions->by_region[k].doubtful = 0;
@@ -131,7 +130,6 @@ int pub_regions_assign(struct publisher *p, struct pub_name *n)
         pub_regions_count(p, n, 0, slot);
     n->has_old_regions = false;
     p->visits += n->draft->n / SLOTS_PER_VISIT;
-    return 0;
 }
 
 void pub_regions_weigh(const struct publisher *p, const struct pub_name *n, struct spillover_region *regions)
@@ -154,14 +152,13 @@ void pub_regions_weigh(const struct publisher *p, const struct pub_name *n, stru
 }
 
 /* A callback for pub_member_names that subtracts a deregistered member's weight from the baseline (normal weight) of
- * its region, if the name has baselines. The slot must have a region. Always returns 0. */
-static int lower_baseline(struct publisher *p, struct pub_name *n, member_slot slot)
+ * its region, if the name has baselines. The slot must have a region. */
+static void lower_baseline(struct publisher *p, struct pub_name *n, member_slot slot)
 {
     if (n->regions == NULL)
-        return 0;
+        return;
     uint64_t weight = (uint64_t)slot_member(slot)->spec->weight * p->regions->n; /* Scaled as in add_weight. */
     spillover_remove(&n->regions->by_region[slot_region(slot) - 1].baseline, weight);
-    return 0;
 }
 
 void pub_regions_deregistered(struct publisher *p, const struct instance *i)
@@ -171,7 +168,7 @@ void pub_regions_deregistered(struct publisher *p, const struct instance *i)
         return;
     uint8_t region = pub_region_of(p->regions, m->spec);
     if (region != 0)
-        must(pub_member_names(p, member_slot_new(m, 0, region), false, lower_baseline) == 0);
+        pub_member_names(p, member_slot_new(m, 0, region), false, lower_baseline);
 }
 
 /* ── plans ── */
@@ -185,16 +182,13 @@ void pub_regions_share(const struct publisher *p, const struct pub_name *n, stru
 }
 
 /* Creates n->regions with the weights of the name's draft. */
-static int create_state(const struct publisher *p, struct pub_name *n)
+static void create_state(const struct publisher *p, struct pub_name *n)
 {
-    n->regions = calloc(1, sizeof(*n->regions) + p->regions->n * sizeof(n->regions->by_region[0]));
-    if (n->regions == NULL)
-        return ERR_NOMEM;
+    n->regions = xcalloc(1, sizeof(*n->regions) + p->regions->n * sizeof(n->regions->by_region[0]));
     n->regions->name = n;
     list_init(&n->regions->replan);
     list_init(&n->regions->unreported);
     add_weights(n->regions->by_region, p->regions->n, n->draft);
-    return 0;
 }
 
 /* Records each region's current weight in its baseline (normal weight). While a region is below its baseline, schedules
@@ -212,24 +206,17 @@ static void update_baselines(struct publisher *p, struct pub_regions *r)
         list_push(&p->replan, &r->replan);
 }
 
-int pub_regions_plan(struct publisher *p, struct pub_name *n)
+void pub_regions_plan(struct publisher *p, struct pub_name *n)
 {
     if (p->regions == NULL || n->region != REGION_MIXED) {
         n->draft->plan = NULL;
-        return 0;
+        return;
     }
     struct spillover_region regions[SPILLOVER_REGIONS_MAX];
     size_t n_regions = p->regions->n;
-    struct member_plan *plan = malloc(sizeof(*plan) + n_regions * n_regions);
-    if (plan == NULL)
-        return ERR_NOMEM;
-    if (n->regions == NULL) {
-        int rc = create_state(p, n);
-        if (rc != 0) {
-            free(plan);
-            return rc;
-        }
-    }
+    struct member_plan *plan = xmalloc(sizeof(*plan) + n_regions * n_regions);
+    if (n->regions == NULL)
+        create_state(p, n);
     update_baselines(p, n->regions);
     pub_regions_weigh(p, n, regions);
     pub_regions_share(p, n, regions, plan->shares);
@@ -238,7 +225,6 @@ int pub_regions_plan(struct publisher *p, struct pub_name *n)
     n->draft->plan = plan;
     if (n->shared.kind == NAME_SERVICE)
         pub_spillover_update(p, n->regions, regions, plan->shares);
-    return 0;
 }
 
 void pub_regions_reset(struct publisher *p, struct pub_name *n)

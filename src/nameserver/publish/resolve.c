@@ -44,7 +44,6 @@ struct search {
     const struct snapshot *snap; /* NULL before the first publish_configure. */
     const struct resolve_callbacks *callbacks;
     struct resolve_result *result;
-    int rc; /* Sticky error. */
     size_t names_max, addresses_max;
     unsigned n_links;
     size_t n_visits;
@@ -130,10 +129,7 @@ static bool search_external(struct search *s, const struct dns_name *name)
     dns_name_text_undotted(name->wire, text);
     if (!host_name_is_valid(text)) /* The target of a CNAME record may be any name. */
         return fail(s, NO_RECORDS);
-    const struct host_addresses *addresses;
-    s->rc = s->callbacks->on_external(s->callbacks->arg, text, &addresses);
-    if (s->rc != 0)
-        return false;
+    const struct host_addresses *addresses = s->callbacks->on_external(s->callbacks->arg, text);
     const struct dns_name *local_name = s->callbacks->local_name_of(s->callbacks->arg, text);
     if (local_name != NULL)
         return search_name(s, local_name);
@@ -303,7 +299,7 @@ static bool search_local(struct search *s, const struct snapshot_domain *d, cons
 {
     char service[DNS_NAME_MAX];
     if (pub_service_label_of(d, name, service))
-        s->rc = s->callbacks->on_service(s->callbacks->arg, service);
+        s->callbacks->on_service(s->callbacks->arg, service);
 
     const struct name_match m = match_published(s->p->db, d, name);
     if (m.kind == MATCH_MISSING)
@@ -339,8 +335,6 @@ static bool search_own_subdomain(struct search *s, const struct dns_name *name)
 /* Adds the addresses of a lower-case name, unless the search has been there before or has reached a limit. */
 static bool search_name(struct search *s, const struct dns_name *name)
 {
-    if (s->rc != 0)
-        return false;
     if (pub_is_in_own_subdomain(s->p, name))
         return search_own_subdomain(s, name);
     s->result->cost += NAME_COST;
@@ -370,15 +364,14 @@ static bool search_name(struct search *s, const struct dns_name *name)
     return visit->has_address;
 }
 
-int publish_resolve(const struct publisher *p, const char *host, bool is_over_quota,
-                    const struct resolve_callbacks *callbacks, struct resolve_result *out)
+void publish_resolve(const struct publisher *p, const char *host, bool is_over_quota,
+                     const struct resolve_callbacks *callbacks, struct resolve_result *out)
 {
     struct search s; /* Not zeroed, because of the size of its arrays. */
     s.p = p;
     s.snap = publisher_snapshot(p);
     s.callbacks = callbacks;
     s.result = out;
-    s.rc = 0;
     s.names_max = is_over_quota ? OVER_QUOTA_NAMES : RESOLVE_NAMES_MAX;
     s.addresses_max = is_over_quota ? OVER_QUOTA_ADDRESSES : RESOLVE_ADDRESSES_MAX;
     s.n_links = 0;
@@ -392,13 +385,10 @@ int publish_resolve(const struct publisher *p, const char *host, bool is_over_qu
         out->limit = TOO_LARGE;
     if (is_over_quota && out->limit != NULL)
         out->reason = out->limit = OVER_QUOTA;
-    if (s.rc != 0 || !has_address)
-        return s.rc;
+    if (!has_address)
+        return;
     out->reason = NULL;
     out->addresses = address_set_new(&s.found);
-    if (out->addresses == NULL)
-        return ERR_NOMEM;
-    return 0;
 }
 
 uint64_t publish_zone_version(const struct publisher *p)

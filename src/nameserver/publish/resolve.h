@@ -9,12 +9,12 @@
 #define RESOLVE_NAMES_MAX     64   /* Distinct names that one host name may lead to. */
 #define RESOLVE_ADDRESSES_MAX 1024 /* The search ends when it has found so many addresses of one family. */
 
-/* Tells the caller what the result depends on, apart from publish_zone_version. Each callback may return ERR_NOMEM. */
+/* Tells the caller what the result depends on, apart from publish_zone_version. */
 struct resolve_callbacks {
     /* The result depends on the service with this normalised name, which need not exist. */
-    int (*on_service)(void *arg, const char *service);
-    /* The result includes a name outside the local domains. Must set *out to its known addresses. */
-    int (*on_external)(void *arg, const char *name, const struct host_addresses **out);
+    void (*on_service)(void *arg, const char *service);
+    /* The result includes a name outside the local domains. Returns its known addresses. */
+    const struct host_addresses *(*on_external)(void *arg, const char *name);
     /* Returns the name in the server's domains that an external name is known to be a CNAME for, or NULL. */
     const struct dns_name *(*local_name_of)(void *arg, const char *name);
     void *arg;
@@ -28,9 +28,9 @@ struct resolve_result {
 };
 
 /* Resolves a valid host name, with much lower limits if its token `is_over_quota`. publish_flush must have succeeded
- * since the last change of the registry. Returns 0 or ERR_NOMEM. */
-int publish_resolve(const struct publisher *p, const char *host, bool is_over_quota,
-                    const struct resolve_callbacks *callbacks, struct resolve_result *out) MUST_CHECK;
+ * since the last change of the registry. */
+void publish_resolve(const struct publisher *p, const char *host, bool is_over_quota,
+                     const struct resolve_callbacks *callbacks, struct resolve_result *out);
 /* Returns a number that changes whenever the domains or the static names may have changed. */
 uint64_t publish_zone_version(const struct publisher *p);
 

@@ -1,6 +1,5 @@
 /* Creates the table nodes of one name, domain by domain: the name itself, its SRV aliases, all.NAME and peers.NAME.
- * All of them lead to the name's member list. If memory runs out, some nodes are left as they were, and the caller
- * tries again.
+ * All of them lead to the name's member list.
  *
  * A static name that is more than a supplement takes precedence, node by node, so a name may be shadowed while its
  * alias is published. A shadowed service keeps its node as an empty non-terminal, because its instance names are
@@ -179,34 +178,33 @@ struct installation { /* One name in one domain. */
 };
 
 /* Creates, updates or removes one node, as its plan, the layout and the static names require. */
-static int install_node(const struct installation *in, const struct node_plan *plan)
+static void install_node(const struct installation *in, const struct node_plan *plan)
 {
     bool exists = (in->layout & LAYOUT_EXISTS) != 0;
     bool has_static = exists && snapshot_has_static(in->db, in->snap, &plan->name, true);
     bool is_shadowed = has_static && snapshot_has_static(in->db, in->snap, &plan->name, false);
     bool has_records = exists && !is_shadowed && plan->is_needed;
     if (!has_records && (in->layout & LAYOUT_ADD_ONLY) != 0)
-        return 0;
+        return;
     bool is_service_node = in->name->kind == NAME_SERVICE && plan->role == NODE_PLAIN;
     bool is_empty_non_terminal = is_shadowed && is_service_node && (in->layout & LAYOUT_MEMBERS) != 0;
     uint8_t n_loose = (uint8_t)(plan->name.len - in->apex->len);
-    struct answer_node *node;
     if (has_records || is_empty_non_terminal) {
         struct node_state state = {.members = in->name, .role = plan->role, .may_deny = !has_static};
         if (has_records)
             state.tmpl = &template_registered;
-        return snapshot_publish(in->db, in->snap, in->apex, &plan->name, n_loose, &state, &node);
+        snapshot_publish(in->db, in->snap, in->apex, &plan->name, n_loose, &state);
+        return;
     }
-    node = snapshot_get(in->db, in->snap, &plan->name, n_loose);
+    struct answer_node *node = snapshot_get(in->db, in->snap, &plan->name, n_loose);
     if (node != NULL && node->is_published && node_members(node) == in->name)
         snapshot_unpublish(in->db, in->snap, in->apex, node);
-    return 0;
 }
 
 /* Creates, updates or removes the nodes of a name in one domain, as its enum pub_layout requires. Skips those in the
- * subdomain of a remote cluster. On ERR_NOMEM some nodes are left as they were. */
-static int install_in_domain(struct publisher *p, struct snapshot *snap, const struct snapshot_domain *d,
-                             struct pub_name *n, unsigned layout)
+ * subdomain of a remote cluster. */
+static void install_in_domain(struct publisher *p, struct snapshot *snap, const struct snapshot_domain *d,
+                              struct pub_name *n, unsigned layout)
 {
     struct node_plan plans[NODES_PER_NAME] = {0};
     plan_nodes(n, d, layout, plans);
@@ -224,19 +222,12 @@ static int install_in_domain(struct publisher *p, struct snapshot *snap, const s
             plan = &plans[NODES_PER_NAME - 1 - i];
         if (!plan->is_valid || snapshot_is_remote(snap, plan->name.wire, plan->name.len))
             continue;
-        int rc = install_node(&in, plan);
-        if (rc != 0)
-            return rc;
+        install_node(&in, plan);
     }
-    return 0;
 }
 
-int pub_name_install(struct publisher *p, struct snapshot *snap, struct pub_name *n, unsigned layout)
+void pub_name_install(struct publisher *p, struct snapshot *snap, struct pub_name *n, unsigned layout)
 {
-    for (size_t d = 0; d < snap->n_domains; d++) {
-        int rc = install_in_domain(p, snap, &snap->domains[d], n, layout);
-        if (rc != 0)
-            return rc;
-    }
-    return 0;
+    for (size_t d = 0; d < snap->n_domains; d++)
+        install_in_domain(p, snap, &snap->domains[d], n, layout);
 }

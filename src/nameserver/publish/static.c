@@ -1,5 +1,5 @@
 /* Publishes static names: each domain's zone file, plus the SOA, NS and name server addresses if the file lacks them.
- * The snapshot is not visible to workers yet, so the first error simply aborts the build.
+ * The snapshot is not visible to workers yet.
  *
  * A, AAAA and NS RRsets are rotated; other types keep the order of the file. Names below a delegation or DNAME are
  * published too, because they may be glue; nameserver/answer/match.c hides them from queries.
@@ -11,6 +11,8 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/must.h"
+#include "base/xalloc.h"
 #include "dns/wire.h"
 
 #define SOA_REFRESH_S 3600
@@ -48,7 +50,7 @@ static bool is_rotated(uint16_t type)
     return type == DNS_A || type == DNS_AAAA || type == DNS_NS;
 }
 
-/* Adds a record to the RRset that was last started in the publisher's template source. Errors are sticky. */
+/* Adds a record to the RRset that was last started in the publisher's template source. */
 static void add_rr(struct builder *b, const void *rdata, size_t len)
 {
     struct template_rr *rr = template_source_begin_rr(&b->p->source);
@@ -69,11 +71,9 @@ static bool has_wildcard_label(const struct dns_name *name)
 static void add_set(struct builder *b, const struct zone_rrset *set)
 {
     struct template_set_source *source = template_source_begin_set(&b->p->source, set->type, set->ttl);
-    if (source == NULL)
-        return;
     source->order = is_rotated(set->type) ? ORDER_ROTATE : ORDER_FIXED;
     source->target_at = target_offset(set->type);
-    for (size_t i = 0; i < set->n && !b->p->source.failed; i++)
+    for (size_t i = 0; i < set->n; i++)
         add_rr(b, set->rdata[i].wire, set->rdata[i].len);
     bool is_delegation = set->type == DNS_NS && set->owner.len > b->domain->apex.len;
     if (is_delegation || set->type == DNS_DNAME) {
@@ -86,31 +86,11 @@ static void add_set(struct builder *b, const struct zone_rrset *set)
     }
 }
 
-/* Publishes the RRsets that were added since the source was reset. */
-static int publish_name(struct builder *b, const struct dns_name *name)
+/* Publishes the RRsets that were added since the source was reset. Returns the name's node. */
+static struct answer_node *publish_name(struct builder *b, const struct dns_name *name)
 {
-    struct node_state state = {.role = NODE_PLAIN};
-    int rc = template_new(&b->p->source, &state.tmpl);
-    if (rc != 0)
-        return rc;
-    struct answer_node *node = NULL;
-    rc = snapshot_publish(b->p->db, b->snap, &b->domain->apex, name, 0, &state, &node);
-    if (rc != 0)
-        template_free(state.tmpl);
-    return rc;
-}
-
-/* Like publish_name, for a name that leaves its other types to a service, a host or a name that the server adds. */
-static int publish_supplement(struct builder *b, const struct dns_name *name)
-{
-    struct response_template *tmpl;
-    int rc = template_new(&b->p->source, &tmpl);
-    if (rc != 0)
-        return rc;
-    rc = snapshot_add_supplement(b->p->db, b->snap, &b->domain->apex, name, tmpl);
-    if (rc != 0)
-        template_free(tmpl);
-    return rc;
+    const struct node_state state = {.tmpl = template_new(&b->p->source), .role = NODE_PLAIN};
+    return snapshot_publish(b->p->db, b->snap, &b->domain->apex, name, 0, &state);
 }
 
 /* ── zone apex ── */
@@ -148,9 +128,7 @@ static void synthesise_soa(struct builder *b, const struct zone_rrset *ns)
     write_soa_numbers(&w, b->o);
     size_t len = (size_t)(w.at - rdata);
     /* The TTL of the SOA record limits negative caching (RFC 2308 section 5), so it must not follow [dns] ttl. */
-    struct template_set_source *set = template_source_begin_set(&b->p->source, DNS_SOA, b->o->negative_ttl_s);
-    if (set == NULL)
-        return;
+    template_source_begin_set(&b->p->source, DNS_SOA, b->o->negative_ttl_s);
     add_rr(b, rdata, len);
     snapshot_soa_set(b->domain, rdata, len, b->o->negative_ttl_s);
 }
@@ -169,8 +147,6 @@ static void use_zone_soa(struct builder *b, const struct zone_rrset *soa)
 static void synthesise_ns(struct builder *b)
 {
     struct template_set_source *set = template_source_begin_set(&b->p->source, DNS_NS, b->o->ttl_s);
-    if (set == NULL)
-        return;
     set->target_at = target_offset(DNS_NS);
     add_rr(b, b->ns.wire, b->ns.len);
 }
@@ -194,24 +170,19 @@ static void add_addresses(struct builder *b, uint16_t type, const void *addresse
     if (n == 0)
         return;
     struct template_set_source *set = template_source_begin_set(&b->p->source, type, b->o->ttl_s);
-    if (set == NULL)
-        return;
     set->order = ORDER_ROTATE;
     for (size_t i = 0; i < n; i++)
         add_rr(b, (const uint8_t *)addresses + i * len, len);
 }
 
-/* Publishes ns.DOMAIN with the server's addresses. Returns 0 or ERR_NOMEM. */
-static int publish_ns_name(struct builder *b)
+/* Publishes ns.DOMAIN with the server's addresses. */
+static void publish_ns_name(struct builder *b)
 {
     const struct publish_options *o = b->o;
     template_source_reset(&b->p->source);
     add_addresses(b, DNS_A, o->ns_v4, o->n_ns_v4, sizeof(o->ns_v4[0]));
     add_addresses(b, DNS_AAAA, o->ns_v6, o->n_ns_v6, sizeof(o->ns_v6[0]));
-    int rc = publish_name(b, &b->ns);
-    if (rc == 0)
-        snapshot_get(b->p->db, b->snap, &b->ns, 0)->is_added = true;
-    return rc;
+    publish_name(b, &b->ns)->is_added = true;
 }
 
 /* ── virtual addresses ── */
@@ -225,48 +196,39 @@ static void add_virtual_set(struct builder *b, const struct config_service *s, c
             continue;
         if (set == NULL)
             set = template_source_begin_set(&b->p->source, is_v6 ? DNS_AAAA : DNS_A, s->policy.ttl_s);
-        if (set == NULL)
-            return;
         set->order = ORDER_ROTATE;
         add_rr(b, v->at.address, is_v6 ? 16 : 4);
     }
 }
 
 /* Publishes one spelling of a virtual name, unless the zone file or an earlier call has defined it, or it is too long
- * for the domain or belongs to a remote cluster. Returns 0 or ERR_NOMEM. */
-static int publish_virtual_name(struct builder *b, const struct config_service *s, const char *tag, const char *labels)
+ * for the domain or belongs to a remote cluster. */
+static void publish_virtual_name(struct builder *b, const struct config_service *s, const char *tag, const char *labels)
 {
     struct dns_name name;
     if (!pub_virtual_name(labels, b->domain, &name) || snapshot_is_remote(b->snap, name.wire, name.len))
-        return 0;
+        return;
     const struct answer_node *node = snapshot_get(b->p->db, b->snap, &name, 0);
     if (node != NULL && node->is_published)
-        return 0;
+        return;
     template_source_reset(&b->p->source);
     add_virtual_set(b, s, tag, false);
     add_virtual_set(b, s, tag, true);
-    int rc = publish_name(b, &name);
-    if (rc != 0)
-        return rc;
-    snapshot_get(b->p->db, b->snap, &name, 0)->is_added = true;
-    return 0;
+    publish_name(b, &name)->is_added = true;
 }
 
-/* Publishes each virtual name as it is configured, and with '-' for '_'. Returns 0 or ERR_NOMEM. */
-static int publish_virtual_names(struct builder *b)
+/* Publishes each virtual name as it is configured, and with '-' for '_'. */
+static void publish_virtual_names(struct builder *b)
 {
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < b->o->n_services; i++) {
+    for (size_t i = 0; i < b->o->n_services; i++) {
         const struct config_service *s = &b->o->services[i];
-        for (size_t k = 0; rc == 0 && k < s->n_virtuals; k++) {
+        for (size_t k = 0; k < s->n_virtuals; k++) {
             const struct config_virtual *v = &s->virtuals[k];
             char folded[sizeof(v->name)];
-            rc = publish_virtual_name(b, s, v->tag, v->name);
-            if (rc == 0)
-                rc = publish_virtual_name(b, s, v->tag, label_fold(v->name, folded));
+            publish_virtual_name(b, s, v->tag, v->name);
+            publish_virtual_name(b, s, v->tag, label_fold(v->name, folded));
         }
     }
-    return rc;
 }
 
 /* ── domains ── */
@@ -300,7 +262,7 @@ static bool takes_name(const struct builder *b, const struct zone_rrset *set)
 }
 
 /* Publishes every owner name except the apex, which publish_apex handles. `sets` must be sorted by owner. */
-static int publish_owners(struct builder *b, const struct zone_rrset *const *sets, size_t n)
+static void publish_owners(struct builder *b, const struct zone_rrset *const *sets, size_t n)
 {
     size_t i = 0;
     while (i < n) {
@@ -313,38 +275,35 @@ static int publish_owners(struct builder *b, const struct zone_rrset *const *set
         }
         if (dns_name_is_equal(&owner, &b->domain->apex))
             continue;
-        int rc = is_taken ? publish_name(b, &owner) : publish_supplement(b, &owner);
-        if (rc != 0)
-            return rc;
+        if (is_taken)
+            publish_name(b, &owner);
+        else /* It leaves its other types to a service, a host or a name that the server adds. */
+            snapshot_add_supplement(b->p->db, b->snap, &b->domain->apex, &owner, template_new(&b->p->source));
     }
-    return 0;
 }
 
-/* Publishes all names of the zone file, if any, except the apex. Returns 0 or ERR_NOMEM. */
-static int publish_below_apex(struct builder *b)
+/* Publishes all names of the zone file, if any, except the apex. */
+static void publish_below_apex(struct builder *b)
 {
     if (b->zone == NULL || b->zone->n == 0)
-        return 0;
-    const struct zone_rrset **sets = malloc(b->zone->n * sizeof(const struct zone_rrset *));
-    if (sets == NULL)
-        return ERR_NOMEM;
+        return;
+    const struct zone_rrset **sets = xmalloc(b->zone->n * sizeof(const struct zone_rrset *));
     for (size_t i = 0; i < b->zone->n; i++)
         sets[i] = &b->zone->rrsets[i];
     qsort(sets, b->zone->n, sizeof(sets[0]), by_owner);
-    int rc = publish_owners(b, sets, b->zone->n);
+    publish_owners(b, sets, b->zone->n);
     free(sets);
-    return rc;
 }
 
 /* Publishes the apex with its records from the zone file, and a default SOA and NS if the file lacks them. */
-static int publish_apex(struct builder *b)
+static void publish_apex(struct builder *b)
 {
     template_source_reset(&b->p->source);
     for (size_t i = 0; b->zone != NULL && i < b->zone->n; i++)
         if (has_owner(&b->zone->rrsets[i], &b->domain->apex))
             add_set(b, &b->zone->rrsets[i]);
     complete_apex(b);
-    return publish_name(b, &b->domain->apex);
+    publish_name(b, &b->domain->apex);
 }
 
 static bool zone_takes_name(const struct zone *z, const struct dns_name *name)
@@ -356,22 +315,16 @@ static bool zone_takes_name(const struct zone *z, const struct dns_name *name)
 }
 
 /* Publishes the static names of a domain, including ns.DOMAIN if the zone file has neither apex NS records nor an
- * address for it. Returns 0, ERR_NOMEM, or ERR_SPACE if ns.DOMAIN is too long. */
-static int publish_domain(struct builder *b)
+ * address for it. */
+static void publish_domain(struct builder *b)
 {
     b->ns = b->domain->apex;
-    if (dns_name_prepend(&b->ns, "ns", 2) != 0)
-        return ERR_SPACE;
+    must(dns_name_prepend(&b->ns, "ns", 2) == 0); /* The apex has at most CONFIG_DOMAIN_MAX bytes. */
     bool needs_ns_name = find_at_apex(b, DNS_NS) == NULL && !zone_takes_name(b->zone, &b->ns);
-    if (needs_ns_name) {
-        int rc = publish_ns_name(b);
-        if (rc != 0)
-            return rc;
-    }
-    int rc = publish_apex(b);
-    if (rc != 0)
-        return rc;
-    return publish_below_apex(b);
+    if (needs_ns_name)
+        publish_ns_name(b);
+    publish_apex(b);
+    publish_below_apex(b);
 }
 
 /* Builds the SOA for PTR names as in RFC 6303 section 3, but with shorter timers: instances can appear at any time. */
@@ -389,16 +342,14 @@ static void add_reverse_soa(struct snapshot *snap, const struct publish_options 
     snapshot_soa_set(&snap->reverse, rdata, sizeof(rdata), o->negative_ttl_s);
 }
 
-int pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o)
+void pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o)
 {
     add_reverse_soa(snap, o);
     for (size_t d = 0; d < snap->n_domains; d++) {
         struct builder b = {.p = p, .snap = snap, .domain = &snap->domains[d], .o = o, .zone = o->domains[d].zone};
-        int rc = publish_domain(&b);
-        if (rc == 0 && !b.domain->is_reverse)
-            rc = publish_virtual_names(&b);
-        if (rc != 0)
-            return rc;
+        publish_domain(&b);
+        if (!b.domain->is_reverse)
+            publish_virtual_names(&b);
     }
-    return pub_nodes_build(p, snap);
+    pub_nodes_build(p, snap);
 }

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/xalloc.h"
 #include "nameserver/publish/private.h"
 
 #define EXAMINED_MAX 5000                /* Addresses per name. Aliases could otherwise multiply them. */
@@ -27,18 +28,16 @@ static int by_name(const void *a, const void *b)
     return order;
 }
 
-int pub_virtuals_init(struct pub_virtuals *t, const struct publish_options *o)
+void pub_virtuals_init(struct pub_virtuals *t, const struct publish_options *o)
 {
     size_t n = 0;
     for (size_t i = 0; i < o->n_services; i++)
         n += o->services[i].n_virtuals;
     *t = (struct pub_virtuals){.n = 0};
     if (n == 0)
-        return 0;
-    t->by_name = calloc(n, sizeof(*t->by_name));
-    t->addresses = calloc(n, sizeof(*t->addresses));
-    if (t->by_name == NULL || t->addresses == NULL)
-        return ERR_NOMEM;
+        return;
+    t->by_name = xcalloc(n, sizeof(*t->by_name));
+    t->addresses = xcalloc(n, sizeof(*t->addresses));
     for (const struct config_service *s = o->services; s < o->services + o->n_services; s++) {
         for (size_t i = 0; i < s->n_virtuals; i++, t->n++) {
             t->by_name[t->n] = s->virtuals[i];
@@ -47,7 +46,6 @@ int pub_virtuals_init(struct pub_virtuals *t, const struct publish_options *o)
     }
     qsort(t->by_name, n, sizeof(*t->by_name), by_name);
     qsort(t->addresses, n, sizeof(*t->addresses), ip_endpoint_compare);
-    return 0;
 }
 
 void pub_virtuals_fini(struct pub_virtuals *t)
@@ -128,8 +126,8 @@ static bool is_usable(const struct pub_virtuals *t, const struct ip_endpoint *at
     return ip_endpoint_is_ordinary(at) && !is_virtual;
 }
 
-/* Adds the instance's usable addresses, which share its weight. Returns 0 or ERR_NOMEM. */
-static int add_instance(struct virtual_search *s, const struct instance *i)
+/* Adds the instance's usable addresses, which share its weight. */
+static void add_instance(struct virtual_search *s, const struct instance *i)
 {
     const struct address_set set = addresses_of(s, i);
     unsigned n = s->is_v6 ? set.n_v6 : set.n_v4;
@@ -137,46 +135,38 @@ static int add_instance(struct virtual_search *s, const struct instance *i)
         const struct ip_endpoint at = ip_endpoint_of(s->is_v6, s->is_v6 ? set.v6[k] : set.v4[k], i->spec->port);
         if (!is_usable(&s->p->virtuals, &at))
             continue;
-        struct virtual_candidate *items = array_reserve(s->items, sizeof(*items), s->n, &s->cap, 16);
-        if (items == NULL)
-            return ERR_NOMEM;
-        s->items = items;
-        items[s->n++] = (struct virtual_candidate){.at = at,
-                                                   .is_up = instance_grade(i) == GRADE_UP,
-                                                   .priority = instance_priority(i),
-                                                   .region = pub_region_of(s->p->regions, i->spec),
-                                                   .weight = MAX(instance_srv_weight(i) * HOST_WEIGHT_UNIT / n, 1)};
+        s->items = array_reserve(s->items, sizeof(*s->items), s->n, &s->cap, 16);
+        s->items[s->n++] = (struct virtual_candidate){.at = at,
+                                                      .is_up = instance_grade(i) == GRADE_UP,
+                                                      .priority = instance_priority(i),
+                                                      .region = pub_region_of(s->p->regions, i->spec),
+                                                      .weight = MAX(instance_srv_weight(i) * HOST_WEIGHT_UNIT / n, 1)};
     }
-    return 0;
 }
 
-/* Counts an instance of the name, and adds it if DNS serves it, even as a standby. Returns 0 or ERR_NOMEM. */
-static int consider(struct virtual_search *s, const struct instance *i, struct served_name rules,
-                    struct virtual_targets *out)
+/* Counts an instance of the name, and adds it if DNS serves it, even as a standby. */
+static void consider(struct virtual_search *s, const struct instance *i, struct served_name rules,
+                     struct virtual_targets *out)
 {
     out->n_tag_holders++;
     if (!served_rules[instance_reason(i, rules)].is_in_name)
-        return 0;
+        return;
     size_t n_before = s->n;
-    if (add_instance(s, i) != 0)
-        return ERR_NOMEM;
+    add_instance(s, i);
     if (s->n == n_before)
         out->n_unusable++;
-    return 0;
 }
 
-/* Considers the members of the name. Returns 0 or ERR_NOMEM. */
-static int collect(struct virtual_search *s, const struct pub_name *name, struct virtual_targets *out)
+/* Considers the members of the name. */
+static void collect(struct virtual_search *s, const struct pub_name *name, struct virtual_targets *out)
 {
     struct member_cursor at = {.list = pub_latest_list(name)};
     const struct served_name rules = pub_served_name(at.list, pub_head(name)->service);
     for (const struct instance *i = member_next_instance(&at); i != NULL; i = member_next_instance(&at)) {
         if (s->n_examined == EXAMINED_MAX)
             break;
-        if (consider(s, i, rules, out) != 0)
-            return ERR_NOMEM;
+        consider(s, i, rules, out);
     }
-    return 0;
 }
 
 static bool has_tag(const struct instance_spec *d, const char *tag)
@@ -189,17 +179,16 @@ static bool has_tag(const struct instance_spec *d, const char *tag)
 
 /* Like collect, for a withheld service, which has no member lists. A host would believe an empty list of targets, and
  * unlike a resolver it would not ask another node. */
-static int collect_withheld(struct virtual_search *s, const struct service *service, const char *tag,
-                            struct virtual_targets *out)
+static void collect_withheld(struct virtual_search *s, const struct service *service, const char *tag,
+                             struct virtual_targets *out)
 {
     LIST_FOR_EACH (const struct instance, i, &service->ordered, link) {
         if (s->n_examined == EXAMINED_MAX)
             break;
         bool is_member = tag[0] == '\0' || has_tag(i->spec, tag);
-        if (is_member && consider(s, i, served_name_of(service), out) != 0)
-            return ERR_NOMEM;
+        if (is_member)
+            consider(s, i, served_name_of(service), out);
     }
-    return 0;
 }
 
 static void collect_demoted(const struct virtual_search *s, const struct service *service, const char *tag,
@@ -291,12 +280,10 @@ static void take_part(const struct virtual_search *s, enum virtual_part part, st
     }
 }
 
-int publish_virtual_targets(struct publisher *p, const struct config_virtual *v, const uint8_t *client,
-                            size_t client_len, struct virtual_targets *out)
+void publish_virtual_targets(struct publisher *p, const struct config_virtual *v, const uint8_t *client,
+                             size_t client_len, struct virtual_targets *out)
 {
     *out = (struct virtual_targets){.n = 0};
-    if (pub_sync(p) != 0)
-        return ERR_NOMEM;
     const struct pub_name *name = pub_name_find(p, NULL, NAME_SERVICE, v->service);
     if (name != NULL && v->tag[0] != '\0')
         name = pub_name_find(p, name, NAME_LABEL, v->tag);
@@ -304,21 +291,20 @@ int publish_virtual_targets(struct publisher *p, const struct config_virtual *v,
     bool is_withheld = publish_is_withheld(p, v->service);
     bool is_published = name != NULL && pub_latest_list(name) != NULL;
     if (service == NULL || (!is_published && !is_withheld))
-        return 0;
+        return;
     struct virtual_search s = {
         .p = p, .is_v6 = v->at.is_v6, .client_region = pub_region_of_client(p->regions, client, client_len)};
-    int rc = is_withheld ? collect_withheld(&s, service, v->tag, out) : collect(&s, name, out);
+    if (is_withheld)
+        collect_withheld(&s, service, v->tag, out);
+    else
+        collect(&s, name, out);
     if (v->tag[0] != '\0')
         collect_demoted(&s, service, v->tag, out);
-    if (rc == 0 && s.n > 0) {
+    if (s.n > 0) {
         if (is_withheld || !share_by_region(&s, name))
             share_out(&s, 0, SPILLOVER_SLOTS);
-        out->items = calloc(s.n, sizeof(*out->items));
-        if (out->items != NULL)
-            take_part(&s, v->part, out);
-        else
-            rc = ERR_NOMEM;
+        out->items = xcalloc(s.n, sizeof(*out->items));
+        take_part(&s, v->part, out);
     }
     free(s.items);
-    return rc;
 }

@@ -26,8 +26,8 @@ struct virtual_targets {
 /* Returns the addresses of a service in any spelling, or of all services for NULL, and sets *n. */
 const struct config_virtual *publish_virtuals(const struct publisher *p, const char *service, size_t *n);
 /* Gets the targets of `v` for a host, whose address of 4 or 16 bytes selects its region. `client_len` is 0 if it is
- * unknown. Returns 0, or ERR_NOMEM and no targets. */
-int publish_virtual_targets(struct publisher *p, const struct config_virtual *v, const uint8_t *client,
-                            size_t client_len, struct virtual_targets *out) MUST_CHECK;
+ * unknown. */
+void publish_virtual_targets(struct publisher *p, const struct config_virtual *v, const uint8_t *client,
+                             size_t client_len, struct virtual_targets *out);
 
 #endif

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 
 const char *publish_current_service(const struct publisher *p)
 {
@@ -26,15 +27,12 @@ bool publish_is_withheld(const struct publisher *p, const char *folded)
     return find_skipped(p, folded) != NULL;
 }
 
-int publish_withhold(struct publisher *p, const char *folded)
+void publish_withhold(struct publisher *p, const char *folded)
 {
-    struct withheld_service *w = malloc(sizeof(*w));
-    if (w == NULL)
-        return ERR_NOMEM;
+    struct withheld_service *w = xmalloc(sizeof(*w));
     *w = (struct withheld_service){.next = p->db->withheld, .is_skipped = true, .has_servfail = true};
     CSTR_COPY(w->folded, folded);
     p->db->withheld = w;
-    return 0;
 }
 
 void publish_release(struct publisher *p, const char *folded)
@@ -43,9 +41,11 @@ void publish_release(struct publisher *p, const char *folded)
     if (w == NULL)
         return;
     w->is_skipped = false;
-    p->needs_sync = true;
-    (void)!pub_flush_names(p); /* The next flush retries. */
-    w->has_servfail = false;   /* Only now, because resolvers would cache an NXDOMAIN. */
+    struct service *s = registry_service(p->registry, folded);
+    if (s != NULL)
+        pub_service_add(p, s);
+    pub_flush_names(p);
+    w->has_servfail = false; /* Only now, because resolvers would cache an NXDOMAIN. */
     p->serial.is_outdated = true;
     p->zone_version++; /* Aliases may lead to the service. */
 }

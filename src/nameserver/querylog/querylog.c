@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/xalloc.h"
 #include "dns/message.h"
 #include "dns/wire.h"
 #include "nameserver/querylog/ranking.h"
@@ -207,21 +208,15 @@ static void evict_reader(struct querylog *q)
 }
 
 /* Adds a reader with a new cursor to the log, with rankings if rq->is_top and a ring of entries otherwise. The caller
- * sets its filter. Returns NULL if out of memory. */
+ * sets its filter. */
 static struct query_reader *reader_new(struct querylog *q, const struct querylog_request *rq, uint64_t token_hash)
 {
-    struct query_reader *r = malloc(sizeof(*r));
-    if (r == NULL)
-        return NULL;
+    struct query_reader *r = xmalloc(sizeof(*r));
     *r = (struct query_reader){.token_hash = token_hash, .dropped_before = q->worker_dropped};
     if (rq->is_top)
-        r->rankings = calloc(RANKING_KINDS, sizeof(struct ranking));
+        r->rankings = xcalloc(RANKING_KINDS, sizeof(struct ranking));
     else
         r->ring = query_ring_new();
-    if (r->rankings == NULL && r->ring == NULL) {
-        free(r);
-        return NULL;
-    }
     q->n_created++;
     snprintf(r->cursor, sizeof(r->cursor), "%016" PRIx64, hash_bytes(&q->n_created, sizeof(q->n_created), q->seed));
     list_push(&q->readers, &r->link);
@@ -366,14 +361,10 @@ int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct 
         if (q->n_readers == QUERYLOG_READERS_MAX)
             evict_reader(q);
         r = reader_new(q, rq, tenant_of(q, rq->client, &filter));
-        if (r == NULL)
-            return err_set_code(e, ERR_NOMEM);
         r->filter = filter;
     }
     r->polled_ms = rq->now_ms;
     list_move(&q->readers, &r->link);
     write_reply(q, r, w);
-    if (w->out->failed)
-        return err_set_code(e, ERR_NOMEM);
     return 0;
 }

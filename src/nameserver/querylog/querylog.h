@@ -30,8 +30,8 @@ struct querylog_request {
 };
 
 /* Writes the object that rollcall-protocol(7) describes for QUERIES, and consumes the entries in it. Without a cursor,
- * creates a reader, which evicts another at QUERYLOG_READERS_MAX. Returns ERR_BADARG, ERR_NOPERM,
- * ERR_NOTFOUND if the cursor has expired or belongs to another request, or ERR_NOMEM. */
+ * creates a reader, which evicts another at QUERYLOG_READERS_MAX. Returns ERR_BADARG, ERR_NOPERM, or
+ * ERR_NOTFOUND if the cursor has expired or belongs to another request. */
 int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct writer *w, struct err *e) MUST_CHECK;
 /* Counts an entry and passes it to each reader whose filter matches, which queues it or adds it to its rankings. */
 void querylog_add(struct querylog *q, const struct query_entry *entry);

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/xalloc.h"
+
 #define RING_BYTES  (2 << 20)
 #define SPARE_BYTES (65 << 10)
 
@@ -17,9 +19,8 @@ static size_t entry_size(const struct query_entry *e)
 
 struct query_ring *query_ring_new(void)
 {
-    struct query_ring *r = aligned_alloc(64, sizeof(*r) + RING_BYTES + SPARE_BYTES);
-    if (r != NULL)
-        memset(r, 0, sizeof(*r));
+    struct query_ring *r = xaligned_alloc(64, sizeof(*r) + RING_BYTES + SPARE_BYTES);
+    memset(r, 0, sizeof(*r));
     return r;
 }
 

@@ -24,7 +24,7 @@ struct query_ring {
     _Alignas(64) uint8_t data[];
 };
 
-/* Returns an empty ring, which the caller releases with free(), or NULL. Its 2 MiB are not touched until used. */
+/* Returns an empty ring, which the caller releases with free(). Its 2 MiB are not touched until used. */
 struct query_ring *query_ring_new(void);
 /* Producer: copies the header `e` and e->len bytes of `message`. Returns false if the entry was dropped. */
 bool query_ring_push(struct query_ring *r, const struct query_entry *e, const uint8_t *message);

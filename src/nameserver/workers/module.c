@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/xalloc.h"
 #include "nameserver/answer/db/balance.h"
-#include "base/buf.h"
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "base/minmax.h"
@@ -72,28 +72,18 @@ static void on_secret_rotation(struct ev_loop *loop, struct ev_timer *timer, int
 
 /* ── the addresses of this host ── */
 
-/* Appends an address of this host to a buffer of struct balance_source. */
-static void add_source(struct buf *sources, const struct hostnet_address *a)
-{
-    const struct balance_source s = {balance_address(a->ip.bytes, a->ip.len), a->prefix_len, hostnet_ip_is_v6(&a->ip)};
-    buf_append(sources, &s, sizeof(s));
-}
-
-/* Tells the workers which addresses belong to this host. On failure, logs a warning and leaves the previous ones in
- * use. */
+/* Tells the workers which addresses belong to this host. */
 static void update_host(struct nameserver *n)
 {
-    struct buf sources = {0};
-    for (size_t i = 0; i < n->deps.hostnet->n_addresses; i++)
-        add_source(&sources, &n->deps.hostnet->addresses[i]);
-    uint32_t count = (uint32_t)(sources.len / sizeof(struct balance_source));
-    int rc = ERR_NOMEM;
-    if (!sources.failed)
-        rc = answer_db_set_host(n->deps.answer_db, (void *)sources.data, count);
-    if (rc != 0)
-        log_event(LOG_LEVEL_WARN, "networks_unknown", "reason", err_string(rc), "impact",
-                  "connections from this host may be unevenly balanced; reload to retry", NULL);
-    buf_fini(&sources);
+    const struct hostnet *host = n->deps.hostnet;
+    struct balance_source *sources = xcalloc(host->n_addresses, sizeof(*sources));
+    for (size_t i = 0; i < host->n_addresses; i++) {
+        const struct hostnet_address *a = &host->addresses[i];
+        sources[i] =
+            (struct balance_source){balance_address(a->ip.bytes, a->ip.len), a->prefix_len, hostnet_ip_is_v6(&a->ip)};
+    }
+    answer_db_set_host(n->deps.answer_db, sources, (uint32_t)host->n_addresses);
+    free(sources);
 }
 
 /* ── logging ── */
@@ -172,26 +162,20 @@ static int load(struct config *c, void **files, struct err *e)
     int rc = check_processors(c, e);
     if (rc != 0 || c->dns.cookie_secret_file == NULL)
         return rc;
-    *files = calloc(1, sizeof(struct cookie_secrets));
-    if (*files == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    *files = xcalloc(1, sizeof(struct cookie_secrets));
     return load_cookie_secrets(c->dns.cookie_secret_file, *files, e);
 }
 
 /* Gives a worker its share of each address's UDP/TCP socket pairs, in turn with the others. An address may have more
  * socket pairs than there are workers, and every pair must be served. */
-static int assign_sockets(struct nameserver *n, unsigned worker)
+static void assign_sockets(struct nameserver *n, unsigned worker)
 {
     const struct sockets *all = n->deps.sockets;
     for (size_t address = 0; address < all->n_dns; address++) {
         bool is_wildcard = listen_is_wildcard(&all->dns[address]);
-        for (unsigned pair = worker; pair < all->n_pairs[address]; pair += n->deps.n_workers) {
-            int rc = worker_listen(n->workers[worker], &all->pairs[address][pair], is_wildcard);
-            if (rc != 0)
-                return rc;
-        }
+        for (unsigned pair = worker; pair < all->n_pairs[address]; pair += n->deps.n_workers)
+            worker_listen(n->workers[worker], &all->pairs[address][pair], is_wildcard);
     }
-    return 0;
 }
 
 /* Returns the CPU to which worker `i` is pinned, or WORKER_ANY_CPU. */
@@ -219,9 +203,7 @@ static int start_workers(struct nameserver *n, struct err *e)
             return rc;
         n->n_workers++;
         forwarding_add_worker(n->deps.forwarding, worker_forward(n->workers[i]));
-        rc = assign_sockets(n, i);
-        if (rc != 0)
-            return rc;
+        assign_sockets(n, i);
         rc = worker_start(n->workers[i], e);
         if (rc != 0)
             return rc;
@@ -249,9 +231,7 @@ int nameserver_module_start(struct nameserver *n, const struct nameserver_module
     n->rrl_review.data = n->secret_rotation.data = n;
     ev_timer_start(deps->loop, &n->rrl_review);
     ev_timer_start(deps->loop, &n->secret_rotation);
-    n->workers = calloc(deps->n_workers, sizeof(struct worker *));
-    if (n->workers == NULL)
-        return ERR_NOMEM;
+    n->workers = xcalloc(deps->n_workers, sizeof(struct worker *));
     return start_workers(n, e);
 }
 

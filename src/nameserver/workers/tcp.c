@@ -22,6 +22,7 @@
 #include "base/io/timer.h"
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/xalloc.h"
 #include "nameserver/workers/tcp_private.h"
 
 #define ACCEPT_BATCH 64 /* Maximum accepts per listener and event loop iteration. */
@@ -41,7 +42,7 @@ static void address_of(const struct sockaddr_storage *peer, struct config_networ
     memcpy(out->address, client.address, client.len);
 }
 
-/* Finds or creates the entry for a client's IPv4 address or IPv6 /64. Returns NULL if out of memory. */
+/* Finds or creates the entry for a client's IPv4 address or IPv6 /64. */
 static struct tcp_client *client_find_or_create(struct tcp *t, const struct config_network *address)
 {
     struct config_network network = *address;
@@ -52,22 +53,11 @@ static struct tcp_client *client_find_or_create(struct tcp *t, const struct conf
         if (client->network.is_v6 == network.is_v6 &&
             memcmp(client->network.address, network.address, sizeof(network.address)) == 0)
             return client;
-    struct tcp_client *client = calloc(1, sizeof(*client));
-    if (client != NULL) {
-        client->network = network;
-        list_init(&client->conns);
-        map_insert(&t->clients, &client->node, hash);
-    }
+    struct tcp_client *client = xcalloc(1, sizeof(*client));
+    client->network = network;
+    list_init(&client->conns);
+    map_insert(&t->clients, &client->node, hash);
     return client;
-}
-
-/* Frees the entry if the client has no connection. */
-static void client_free_if_unused(struct tcp *t, struct tcp_client *client)
-{
-    if (client->n == 0) {
-        map_remove(&t->clients, &client->node);
-        free(client);
-    }
 }
 
 /* ── idle connections ── */
@@ -149,25 +139,14 @@ static void make_room(struct tcp *t, struct tcp_client *client)
 
 /* ── accepting connections ── */
 
-/* Starts serving an accepted socket, or closes it if memory has run out. */
+/* Starts serving an accepted socket. */
 static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
 {
     struct config_network remote;
     address_of(peer, &remote);
     struct tcp_client *client = client_find_or_create(t, &remote);
-    if (client == NULL) {
-        counter_add(&t->deps.counters->tcp_accept_errors, 1);
-        close(fd);
-        return;
-    }
     make_room(t, client);
-    struct tcp_conn *c = calloc(1, sizeof(*c));
-    if (c == NULL) {
-        counter_add(&t->deps.counters->tcp_accept_errors, 1);
-        close(fd);
-        client_free_if_unused(t, client);
-        return;
-    }
+    struct tcp_conn *c = xcalloc(1, sizeof(*c));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     c->tcp = t;
     c->client = client;
@@ -213,8 +192,8 @@ static void on_pause_end(struct ev_loop *loop, struct ev_timer *timer, int event
         ev_io_start(loop, &listener->io);
 }
 
-/* Accepts up to ACCEPT_BATCH connections. If descriptors or memory run out, closes the longest idle connection, or
- * pauses accepting if there is none. */
+/* Accepts up to ACCEPT_BATCH connections. If descriptors or kernel memory run out, closes the longest idle connection,
+ * or pauses accepting if there is none. */
 static void on_acceptable(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct tcp *t = CONTAINER_OF(io, struct tcp_listener, io)->tcp;
@@ -240,11 +219,9 @@ static void on_acceptable(struct ev_loop *loop, struct ev_io *io, int events)
 
 /* ── lifecycle ── */
 
-int tcp_new(const struct tcp_deps *deps, const struct tcp_options *o, uint64_t key, struct tcp **out)
+struct tcp *tcp_new(const struct tcp_deps *deps, const struct tcp_options *o, uint64_t key)
 {
-    struct tcp *t = calloc(1, sizeof(*t));
-    if (t == NULL)
-        return ERR_NOMEM;
+    struct tcp *t = xcalloc(1, sizeof(*t));
     t->deps = *deps;
     t->o = *o;
     t->key = key;
@@ -253,15 +230,12 @@ int tcp_new(const struct tcp_deps *deps, const struct tcp_options *o, uint64_t k
     list_init(&t->conns);
     ev_timer_init(&t->idle_timer, on_idle, 0, 0);
     ev_timer_init(&t->pause_timer, on_pause_end, 0, 0);
-    *out = t;
-    return 0;
+    return t;
 }
 
-int tcp_listen(struct tcp *t, int fd)
+void tcp_listen(struct tcp *t, int fd)
 {
-    struct tcp_listener *l = calloc(1, sizeof(*l));
-    if (l == NULL)
-        return ERR_NOMEM;
+    struct tcp_listener *l = xcalloc(1, sizeof(*l));
     /* Accepted connections inherit these buffer sizes. */
     (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &(int){RECEIVE_BUFFER}, sizeof(int));
     (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &(int){SEND_BUFFER}, sizeof(int));
@@ -269,7 +243,6 @@ int tcp_listen(struct tcp *t, int fd)
     list_push(&t->listeners, &l->link);
     ev_io_init(&l->io, on_acceptable, fd, EV_READ);
     ev_io_start(t->deps.loop, &l->io);
-    return 0;
 }
 
 void tcp_configure(struct tcp *t, const struct tcp_options *o)
@@ -301,7 +274,10 @@ void tcp_conn_close(struct tcp_conn *c)
     must(t->n_conns > 0 && c->client->n > 0);
     t->n_conns--;
     c->client->n--;
-    client_free_if_unused(t, c->client);
+    if (c->client->n == 0) {
+        map_remove(&t->clients, &c->client->node);
+        free(c->client);
+    }
     atomic_store_explicit(&t->deps.counters->tcp_open, t->n_conns, memory_order_relaxed);
     free(c->in);
     free(c->out);

@@ -33,10 +33,10 @@ struct tcp_deps { /* All members are borrowed from the worker. */
     const struct cookies *cookies;
 };
 
-/* Creates the TCP server. `key` is a random per-process key for hashing client addresses. Returns 0 or ERR_NOMEM. */
-int tcp_new(const struct tcp_deps *deps, const struct tcp_options *o, uint64_t key, struct tcp **out) MUST_CHECK;
-/* Accepts on the non-blocking listening socket `fd`, which the caller closes after tcp_free. May return ERR_NOMEM. */
-int tcp_listen(struct tcp *t, int fd) MUST_CHECK;
+/* Creates the TCP server. `key` is a random per-process key for hashing client addresses. */
+struct tcp *tcp_new(const struct tcp_deps *deps, const struct tcp_options *o, uint64_t key);
+/* Accepts on the non-blocking listening socket `fd`, which the caller closes after tcp_free. */
+void tcp_listen(struct tcp *t, int fd);
 /* Applies new options immediately. Connections above a lowered limit stay open until they are idle. */
 void tcp_configure(struct tcp *t, const struct tcp_options *o);
 /* Starts a graceful shutdown: stops accepting, and closes each connection after answering its next queries or after one

@@ -19,6 +19,7 @@
 #include <sys/socket.h>
 
 #include "base/io/clock.h"
+#include "base/xalloc.h"
 #include "dns/wire.h"
 #include "nameserver/workers/tcp_private.h"
 
@@ -43,20 +44,16 @@ static void watch(struct tcp_conn *c, int events)
     }
 }
 
-/* Replaces the buffer `*saved` by a copy of `data`, which must not point into it. Returns 0 or ERR_NOMEM. */
-static int save_bytes(uint8_t **saved, size_t *saved_len, const uint8_t *data, size_t len)
+/* Replaces the buffer `*saved` by a copy of `data`, which must not point into it. */
+static void save_bytes(uint8_t **saved, size_t *saved_len, const uint8_t *data, size_t len)
 {
-    uint8_t *copy = NULL;
-    if (len > 0) {
-        copy = malloc(len);
-        if (copy == NULL)
-            return ERR_NOMEM;
-        memcpy(copy, data, len);
-    }
     free(*saved);
-    *saved = copy;
+    *saved = NULL;
     *saved_len = len;
-    return 0;
+    if (len > 0) {
+        *saved = xmalloc(len);
+        memcpy(*saved, data, len);
+    }
 }
 
 /* Sends the responses. Returns CONN_OPEN if all were sent, CONN_BLOCKED after saving the bytes that the socket does not
@@ -70,8 +67,7 @@ static enum conn_state send_responses(struct tcp_conn *c, const uint8_t *data, s
             at += (size_t)n;
         } else if (errno == EAGAIN) {
             c->out_at = 0;
-            if (save_bytes(&c->out, &c->out_len, data + at, len - at) != 0)
-                return CONN_CLOSED;
+            save_bytes(&c->out, &c->out_len, data + at, len - at);
             return CONN_BLOCKED;
         } else if (errno != EINTR) {
             return CONN_CLOSED;
@@ -146,8 +142,7 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
     }
     if (state == CONN_CLOSED)
         return CONN_CLOSED;
-    if (save_bytes(&c->in, &c->in_len, &t->in[at], len - at) != 0)
-        return CONN_CLOSED;
+    save_bytes(&c->in, &c->in_len, &t->in[at], len - at);
     return state;
 }
 
@@ -197,7 +192,7 @@ static enum conn_state write_responses(struct tcp_conn *c)
     c->out_at += (size_t)n;
     if (c->out_at < c->out_len)
         return CONN_BLOCKED;
-    (void)save_bytes(&c->out, &c->out_len, NULL, 0);
+    save_bytes(&c->out, &c->out_len, NULL, 0);
     c->out_at = 0;
     return process_saved(c);
 }
@@ -236,15 +231,13 @@ static void on_ready(struct ev_loop *loop, struct ev_io *io, int events)
 }
 
 /* Appends a response to the unsent output, and returns CONN_BLOCKED. Returns CONN_CLOSED if the backlog would exceed
- * TCP_OUTPUT_MAX or memory runs out. */
+ * TCP_OUTPUT_MAX. */
 static enum conn_state append(struct tcp_conn *c, const uint8_t *frame, size_t len)
 {
     size_t rest = c->out_len - c->out_at;
     if (rest + len > TCP_OUTPUT_MAX)
         return CONN_CLOSED;
-    uint8_t *both = malloc(rest + len);
-    if (both == NULL)
-        return CONN_CLOSED;
+    uint8_t *both = xmalloc(rest + len);
     memcpy(both, c->out + c->out_at, rest);
     memcpy(both + rest, frame, len);
     free(c->out);

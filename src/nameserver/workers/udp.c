@@ -32,6 +32,7 @@
 
 #include "base/io/clock.h"
 #include "base/list.h"
+#include "base/xalloc.h"
 #include "dns/proto.h"
 #include "platform/net/sockopt.h"
 
@@ -250,11 +251,9 @@ static void on_readable(struct ev_loop *loop, struct ev_io *io, int events)
     }
 }
 
-int udp_new(struct ev_loop *loop, const struct udp_options *o, struct udp **out)
+struct udp *udp_new(struct ev_loop *loop, const struct udp_options *o)
 {
-    struct udp *u = aligned_alloc(_Alignof(struct udp), sizeof(*u));
-    if (u == NULL)
-        return ERR_NOMEM;
+    struct udp *u = xaligned_alloc(_Alignof(struct udp), sizeof(*u));
     memset(u, 0, sizeof(*u));
     u->o = *o;
     u->loop = loop;
@@ -272,8 +271,7 @@ int udp_new(struct ev_loop *loop, const struct udp_options *o, struct udp **out)
     /* libev skips an idle watcher while events of equal or higher priority are pending, so rank it above TCP. */
     ev_set_priority(&u->busy, EV_MAXPRI);
     ev_io_start(loop, &u->io);
-    *out = u;
-    return 0;
+    return u;
 }
 
 void udp_stop(struct udp *u)

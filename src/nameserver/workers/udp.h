@@ -27,8 +27,8 @@ struct udp_options {
     const struct cookies *cookies;
 };
 
-/* Starts serving the socket on `loop` until udp_free. Returns 0 or ERR_NOMEM. */
-int udp_new(struct ev_loop *loop, const struct udp_options *o, struct udp **out) MUST_CHECK;
+/* Starts serving the socket on `loop` until udp_free. */
+struct udp *udp_new(struct ev_loop *loop, const struct udp_options *o);
 /* Stops reading from the socket. Queries that were already received are still answered. */
 void udp_stop(struct udp *u);
 /* Stops reading and frees `u`, but does not close the socket. Accepts NULL. */

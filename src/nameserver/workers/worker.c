@@ -20,6 +20,7 @@
 
 #include "base/io/clock.h"
 #include "base/io/timer.h"
+#include "base/xalloc.h"
 #include "nameserver/workers/udp.h"
 #include "platform/sys/thread.h"
 
@@ -184,15 +185,11 @@ bool worker_cpu_is_allowed(unsigned cpu)
     return CPU_ISSET(cpu, &set);
 }
 
-/* Creates the forwarder, the rate limiter and the TCP server. worker_free frees them, also after a failure. */
-static int make_components(struct worker *w, const struct worker_deps *deps)
+/* Creates the forwarder, the rate limiter and the TCP server. */
+static void make_components(struct worker *w, const struct worker_deps *deps)
 {
-    int rc = forwarder_new(w->loop, w->reader, w->log, FORWARDED_MAX, deps->key, &w->forwarder);
-    if (rc != 0)
-        return rc;
-    rc = rrl_new(deps->key, deps->limited, &w->rrl);
-    if (rc != 0)
-        return rc;
+    w->forwarder = forwarder_new(w->loop, w->reader, w->log, FORWARDED_MAX, deps->key);
+    w->rrl = rrl_new(deps->key, deps->limited);
     apply_options(w);
     const struct tcp_deps tcp = {
         .loop = w->loop,
@@ -204,14 +201,15 @@ static int make_components(struct worker *w, const struct worker_deps *deps)
         .counters = &w->counters,
         .cookies = &w->cookies,
     };
-    return tcp_new(&tcp, &w->o.tcp, deps->key, &w->tcp);
+    w->tcp = tcp_new(&tcp, &w->o.tcp, deps->key);
 }
 
 int worker_new(const struct worker_deps *deps, const struct worker_options *o, struct worker **out)
 {
-    struct worker *w = aligned_alloc(_Alignof(struct worker), sizeof(*w));
-    if (w == NULL)
-        return ERR_NOMEM;
+    struct ev_loop *loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);
+    if (loop == NULL)
+        return ERR_IO;
+    struct worker *w = xaligned_alloc(_Alignof(struct worker), sizeof(*w));
     memset(w, 0, sizeof(*w));
     w->reader = deps->reader;
     w->log = deps->log;
@@ -220,11 +218,7 @@ int worker_new(const struct worker_deps *deps, const struct worker_options *o, s
     w->wake = deps->wake;
     w->wake_arg = deps->wake_arg;
     pthread_mutex_init(&w->mutex, NULL);
-    w->loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);
-    if (w->loop == NULL) {
-        worker_free(w);
-        return ERR_IO;
-    }
+    w->loop = loop;
     ev_set_userdata(w->loop, w);
     ev_set_loop_release_cb(w->loop, on_release, on_acquire);
     ev_async_init(&w->message, on_message);
@@ -235,16 +229,12 @@ int worker_new(const struct worker_deps *deps, const struct worker_options *o, s
     ev_timer_init(&w->flush_step, on_flush_step, 0, 0);
     ev_prepare_init(&w->prepare, on_prepare);
     w->prepare.data = w;
-    int rc = make_components(w, deps);
-    if (rc != 0) {
-        worker_free(w);
-        return rc;
-    }
+    make_components(w, deps);
     *out = w;
     return 0;
 }
 
-int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wildcard)
+void worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wildcard)
 {
     /* Make the kernel prefer this socket for datagrams that arrive on the worker's CPU, so that they stay in its cache.
      * Kernels without support for this distribute datagrams by source address as usual. */
@@ -263,16 +253,9 @@ int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wild
         .rrl = w->rrl,
         .cookies = &w->cookies,
     };
-    struct udp **more = reallocarray(w->udp, w->n_udp + 1, sizeof(struct udp *));
-    if (more == NULL)
-        return ERR_NOMEM;
-    w->udp = more;
-    int rc = udp_new(w->loop, &o, &w->udp[w->n_udp]);
-    if (rc == 0) {
-        w->n_udp++;
-        rc = tcp_listen(w->tcp, pair->tcp);
-    }
-    return rc;
+    w->udp = xreallocarray(w->udp, w->n_udp + 1, sizeof(struct udp *));
+    w->udp[w->n_udp++] = udp_new(w->loop, &o);
+    tcp_listen(w->tcp, pair->tcp);
 }
 
 /* Pins the running thread, because musl has no thread attribute for the affinity. Returns 0 or an errno value. */
@@ -357,13 +340,11 @@ void worker_free(struct worker *w)
     tcp_free(w->tcp);
     forwarder_free(w->forwarder);
     rrl_free(w->rrl);
-    if (w->loop != NULL) {
-        ev_async_stop(w->loop, &w->message);
-        ev_timer_stop(w->loop, &w->sweep);
-        ev_timer_stop(w->loop, &w->flush_step);
-        ev_prepare_stop(w->loop, &w->prepare);
-        ev_loop_destroy(w->loop);
-    }
+    ev_async_stop(w->loop, &w->message);
+    ev_timer_stop(w->loop, &w->sweep);
+    ev_timer_stop(w->loop, &w->flush_step);
+    ev_prepare_stop(w->loop, &w->prepare);
+    ev_loop_destroy(w->loop);
     pthread_mutex_destroy(&w->mutex);
     free(w);
 }

@@ -38,10 +38,10 @@ struct worker_deps {
 
 /* Returns true if the CPU is in the process's affinity mask. Control thread only. */
 bool worker_cpu_is_allowed(unsigned cpu);
-/* Creates a worker without starting its thread. Returns 0, ERR_NOMEM or ERR_IO. Control thread only. */
+/* Creates a worker without starting its thread. Returns 0 or ERR_IO. Control thread only. */
 int worker_new(const struct worker_deps *deps, const struct worker_options *o, struct worker **out) MUST_CHECK;
-/* Adds a UDP/TCP socket pair before worker_start, or returns ERR_NOMEM. The caller closes both after worker_free. */
-int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wildcard) MUST_CHECK;
+/* Adds a UDP/TCP socket pair before worker_start. The caller closes both after worker_free. */
+void worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wildcard);
 /* Starts the thread. Returns 0 or ERR_IO. */
 int worker_start(struct worker *w, struct err *e) MUST_CHECK;
 /* Copies new options, which the worker applies in its next event loop iteration. Thread-safe. */

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/text/ascii.h"
+#include "base/xalloc.h"
 #include "model/spec/address.h"
 
 static bool is_server_address(const char *text)
@@ -38,9 +39,7 @@ static int servers_set(const struct option *row, const char *value, void *base, 
     size_t n;
     if (value[0] == '\0')
         return 0;
-    *list = calloc(1, strlen(value) + 1);
-    if (*list == NULL)
-        return ERR_NOMEM;
+    *list = xcalloc(1, strlen(value) + 1);
     return option_list(row, value, base, server_add, &n, e);
 }
 

@@ -202,7 +202,7 @@ struct config_layer {
 };
 
 /* Parses the layers and validates the merged result, which the caller frees. The layers are not referenced later.
- * Returns 0, ERR_NOMEM, or ERR_BADARG with a message such as
+ * Returns 0, ERR_NOMEM from inih, or ERR_BADARG with a message such as
  * "FILE:LINE: unknown key \"tll\" in [dns]; did you mean \"ttl\"?". */
 int config_parse_layers(const struct config_layer *layers, size_t n_layers, const struct config_source *src,
                         struct config **out, struct err *e) MUST_CHECK;

@@ -8,6 +8,7 @@
 #include "base/hash.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "platform/config/option.h"
 
 #define NAMED_MAX   256 /* Beyond this many, the sections of one kind share a line, such as "[service *]". */
@@ -167,11 +168,7 @@ static int compare_entries(const void *a, const void *b)
 
 void digest_write(const struct config *current, struct buf *out)
 {
-    struct digest_entries *all = calloc(1, sizeof(*all));
-    if (all == NULL) {
-        out->failed = true;
-        return;
-    }
+    struct digest_entries *all = xcalloc(1, sizeof(*all));
     add_entry(all, "[access] tokens", current->access.tokens_hash);
     add_entry(all, "[registry] password_file", current->access.password_hash);
     for (size_t i = 0; i < current->schema->n_sections; i++) {

@@ -63,7 +63,6 @@ static void sample_notes(struct buf *out, const struct option *row)
     const char *text = buf_cstr(&notes);
     if (text[0] != '\0')
         sample_paragraph(out, text + 1); /* skips the leading space */
-    out->failed |= notes.failed;
     buf_fini(&notes);
 }
 

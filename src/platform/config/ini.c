@@ -20,6 +20,7 @@
 #include "base/must.h"
 #include "base/text/cstr.h"
 #include "base/text/nearest.h"
+#include "base/xalloc.h"
 #include "platform/config/option.h"
 
 #define INIH_LINE_EXTRA 3 /* inih needs buffer space for CR, LF and NUL */
@@ -244,15 +245,13 @@ struct ini_section *ini_find_named(const struct ini_file *file, const struct con
     return NULL;
 }
 
-int ini_section_get(struct ini_file *file, const struct config_section *section, const char *name,
-                    struct ini_origin origin, struct ini_section **out)
+struct ini_section *ini_section_get(struct ini_file *file, const struct config_section *section, const char *name,
+                                    struct ini_origin origin)
 {
-    *out = ini_find_named(file, section, name);
-    if (*out != NULL)
-        return 0;
-    struct ini_section *s = calloc(1, sizeof(*s) + section->n_rows * sizeof(s->settings[0]));
-    if (s == NULL)
-        return ERR_NOMEM;
+    struct ini_section *s = ini_find_named(file, section, name);
+    if (s != NULL)
+        return s;
+    s = xcalloc(1, sizeof(*s) + section->n_rows * sizeof(s->settings[0]));
     *s = (struct ini_section){.section = section, .ini = file, .origin = origin};
     if (file->last != NULL)
         file->last->next = s;
@@ -260,15 +259,13 @@ int ini_section_get(struct ini_file *file, const struct config_section *section,
         file->first = s;
     file->last = s;
     map_insert(&file->index, &s->node, heading_hash(section, name));
-    *out = s;
-    if (name[0] == '\0')
-        return 0;
-    s->name = strdup(name);
-    return s->name != NULL ? 0 : ERR_NOMEM;
+    if (name[0] != '\0')
+        s->name = xstrdup(name);
+    return s;
 }
 
 /* Finds or creates the section for `heading`, which is the text between the brackets, such as "service web". Returns 0,
- * ERR_NOMEM, or ERR_BADARG for an invalid heading or too many sections. */
+ * or ERR_BADARG for an invalid heading or too many sections. */
 static int section_open(struct ini_file *file, const char *heading, struct ini_origin origin, struct ini_section **out,
                         struct err *e)
 {
@@ -282,10 +279,10 @@ static int section_open(struct ini_file *file, const char *heading, struct ini_o
     int rc = section_name_check(section, name, e);
     if (rc != 0)
         return rc;
-    rc = ini_section_get(file, section, name, origin, out);
-    if (rc == 0 && file->index.len > CONFIG_SECTIONS_MAX)
+    *out = ini_section_get(file, section, name, origin);
+    if (file->index.len > CONFIG_SECTIONS_MAX)
         return err_set(e, ERR_BADARG, "too many sections: at most %d", CONFIG_SECTIONS_MAX);
-    return rc;
+    return 0;
 }
 
 /* ── keys ── */
@@ -327,11 +324,8 @@ static int setting_put(struct ini_file *file, struct ini_section *s, const char 
     if (is_repeated && strcmp(at->value, value) != 0)
         buf_printf(&file->overridden, "%s:%u: [%s] %s is overridden by %s:%u\n", at->origin.label, at->origin.line,
                    ini_heading_text(s, heading), key, origin.label, origin.line);
-    char *copy = strdup(value);
-    if (copy == NULL)
-        return ERR_NOMEM;
     free(at->value);
-    *at = (struct setting){.value = copy, .origin = origin};
+    *at = (struct setting){.value = xstrdup(value), .origin = origin};
     return 0;
 }
 
@@ -445,13 +439,11 @@ static int reader_key(void *arg, const char *inih_section, const char *key, cons
     return rc == 0;
 }
 
-/* Adds the sections and keys of a layer to `file`, and stops at the first invalid one. Returns 0, ERR_BADARG or
- * ERR_NOMEM. */
+/* Adds the sections and keys of a layer to `file`, and stops at the first invalid one. Returns 0, ERR_BADARG, or
+ * ERR_NOMEM from inih. */
 static int layer_read(struct ini_file *file, const struct config_layer *layer, struct err *e)
 {
-    char *label = strdup(layer->label);
-    if (label == NULL)
-        return ERR_NOMEM;
+    char *label = xstrdup(layer->label);
     file->labels[file->n_labels++] = label;
 
     /* Debian's inih is configured through global variables. The loading thread always sets the same values. */
@@ -471,7 +463,7 @@ static int layer_read(struct ini_file *file, const struct config_layer *layer, s
     if (r.rc != 0)
         return r.rc;
     if (line < 0)
-        return ERR_NOMEM;
+        return err_set_code(e, ERR_NOMEM);
     if (line > 0)
         return err_set(e, ERR_BADARG, "%s:%d: syntax error: expected [section], \"key = value\" or a comment", label,
                        line);
@@ -493,35 +485,27 @@ static int override_read(struct ini_file *file, const struct config_override *o,
 }
 
 /* Adds the unnamed sections that are not mentioned, so that their options receive the defaults. */
-static int add_missing_sections(struct ini_file *file)
+static void add_missing_sections(struct ini_file *file)
 {
     for (size_t i = 0; i < file->schema->n_sections; i++) {
         const struct config_section *section = file->schema->sections[i];
         bool requires_name = section->sample_name != NULL;
-        if (requires_name)
-            continue;
-        struct ini_section *s;
-        if (ini_section_get(file, section, "", (struct ini_origin){.label = NULL}, &s) != 0)
-            return ERR_NOMEM;
+        if (!requires_name)
+            ini_section_get(file, section, "", (struct ini_origin){.label = NULL});
     }
-    return 0;
 }
 
 int ini_read(struct ini_file *file, const struct config_layer *layers, size_t n_layers, const struct config_source *src,
              struct err *e)
 {
     *file = (struct ini_file){.schema = src->schema};
-    file->labels = calloc(MAX(n_layers, 1), sizeof(*file->labels));
-    if (file->labels == NULL)
-        return ERR_NOMEM;
+    file->labels = xcalloc(n_layers, sizeof(*file->labels));
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < n_layers; i++)
         rc = layer_read(file, &layers[i], e);
     for (size_t i = 0; rc == 0 && i < src->n_overrides; i++)
         rc = override_read(file, &src->overrides[i], e);
-    if (rc != 0)
-        return rc;
-    if (file->overridden.failed)
-        return ERR_NOMEM;
-    return add_missing_sections(file);
+    if (rc == 0)
+        add_missing_sections(file);
+    return rc;
 }

@@ -45,7 +45,7 @@ struct ini_file {
 };
 
 /* Initializes `file`, reads the layers into it, applies the overrides, and adds the unnamed sections that none of them
- * mentions. Returns 0, ERR_BADARG or ERR_NOMEM. Call ini_fini() in every case. */
+ * mentions. Returns 0, ERR_BADARG, or ERR_NOMEM from inih. Call ini_fini() in every case. */
 int ini_read(struct ini_file *file, const struct config_layer *layers, size_t n_layers, const struct config_source *src,
              struct err *e) MUST_CHECK;
 void ini_fini(struct ini_file *file);
@@ -53,9 +53,9 @@ void ini_fini(struct ini_file *file);
 struct ini_section *ini_find_section(const struct ini_file *file, const struct config_section *section);
 /* Returns the section with this name, which is NULL for the unnamed one, or NULL if there is none. */
 struct ini_section *ini_find_named(const struct ini_file *file, const struct config_section *section, const char *name);
-/* Finds the section or appends it. `name` is "" for an unnamed one. Returns 0 or ERR_NOMEM. */
-int ini_section_get(struct ini_file *file, const struct config_section *section, const char *name,
-                    struct ini_origin origin, struct ini_section **out);
+/* Finds the section or appends it. `name` is "" for an unnamed one. */
+struct ini_section *ini_section_get(struct ini_file *file, const struct config_section *section, const char *name,
+                                    struct ini_origin origin);
 /* Removes the sections for which `is_kept` returns false. */
 void ini_keep_sections(struct ini_file *file, bool (*is_kept)(const struct ini_section *s));
 /* Writes the text between the brackets of the section's heading, such as "dns" or "service web". Returns `out`. */

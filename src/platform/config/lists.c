@@ -10,6 +10,7 @@
 #include "base/text/cstr.h"
 #include "base/text/host_port.h"
 #include "base/text/number.h"
+#include "base/xalloc.h"
 #include "platform/config/option.h"
 
 #define ELEMENT_MAX 1024 /* maximum size of a list element in bytes, including the NUL */
@@ -249,11 +250,8 @@ static int domains_set(const struct option *row, const char *value, void *base, 
 static int file_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
     char **files = option_field(row, base);
-    if (element[0] == '\0')
-        return 0;
-    files[i] = strdup(element);
-    if (files[i] == NULL)
-        return ERR_NOMEM;
+    if (element[0] != '\0')
+        files[i] = xstrdup(element);
     return 0;
 }
 
@@ -303,9 +301,7 @@ static int text_each(const struct option *row, const char *element, size_t i, vo
     if (element[0] == '\0' || strlen(element) > row->max)
         return err_set(e, ERR_BADARG, "invalid value \"%.40s\": expected 1 to %llu bytes", element,
                        (unsigned long long)row->max);
-    texts[i] = strdup(element);
-    if (texts[i] == NULL)
-        return ERR_NOMEM;
+    texts[i] = xstrdup(element);
     return 0;
 }
 

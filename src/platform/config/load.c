@@ -10,6 +10,7 @@
 
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/xalloc.h"
 #include "platform/config/option.h"
 #include "platform/config/shared.h"
 
@@ -92,10 +93,9 @@ static int row_load(const struct ini_section *s, const struct option *row, bool 
     const struct option_type *type = row->type;
     if (ini_setting(s, row->key)->is_shared)
         type = option_shared_type(row);
-    int rc = type->set(row, value, s->values, &reason);
-    if (rc == 0 || rc == ERR_NOMEM)
-        return rc;
-    return ini_error(s, row->key, e, "%s", reason.text);
+    if (type->set(row, value, s->values, &reason) != 0)
+        return ini_error(s, row->key, e, "%s", reason.text);
+    return 0;
 }
 
 /* Gives `s` the next struct in its section's array, and sets all options in it. */
@@ -120,7 +120,7 @@ static void *items_new(const struct ini_file *file, const struct config_section 
     for (const struct ini_section *s = file->first; s != NULL; s = s->next)
         if (s->section == section)
             n++;
-    return calloc(MAX(n, 1), section->size);
+    return xcalloc(MAX(n, 1), section->size);
 }
 
 /* Allocates the values of all sections, and loads the sections without a name, in the order of the schema. */
@@ -132,8 +132,6 @@ static int load_unnamed_sections(const struct ini_file *file, struct config *c, 
             c->values[i].items = items_new(file, section);
         else
             c->values[i].items = c; /* The values are members of struct config. */
-        if (c->values[i].items == NULL)
-            return ERR_NOMEM;
         struct ini_section *s = ini_find_section(file, section);
         if (s == NULL)
             continue;
@@ -160,8 +158,8 @@ static int sections_load(const struct ini_file *file, struct config *c, struct e
     return rc;
 }
 
-/* Writes the text of config_removed(). Returns 0 or ERR_NOMEM. */
-static int note_removed_options(struct ini_file *file)
+/* Writes the text of config_removed(). */
+static void note_removed_options(struct ini_file *file)
 {
     char origin[ERR_TEXT_MAX], heading[ERR_TEXT_MAX];
     for (const struct ini_section *s = file->first; s != NULL; s = s->next) {
@@ -173,36 +171,28 @@ static int note_removed_options(struct ini_file *file)
                            ini_origin_text(at->origin, origin), ini_heading_text(s, heading), row->key, row->help);
         }
     }
-    return file->removed.failed ? ERR_NOMEM : 0;
 }
 
 int config_parse_layers(const struct config_layer *layers, size_t n_layers, const struct config_source *src,
                         struct config **out, struct err *e)
 {
-    struct config *c = calloc(1, sizeof(*c) + src->schema->n_sections * sizeof(c->values[0]));
-    if (c == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct config *c = xcalloc(1, sizeof(*c) + src->schema->n_sections * sizeof(c->values[0]));
     c->schema = src->schema;
     c->is_dev = src->is_dev;
     c->may_lack_regions = src->may_lack_regions;
-    c->ini = malloc(sizeof(*c->ini));
-    int rc = ERR_NOMEM;
-    if (c->ini != NULL)
-        rc = ini_read(c->ini, layers, n_layers, src, e);
+    c->ini = xmalloc(sizeof(*c->ini));
+    int rc = ini_read(c->ini, layers, n_layers, src, e);
     if (rc == 0 && src->shared != NULL)
         rc = shared_merge(c->ini, src->shared, e);
     if (rc == 0)
         rc = sections_load(c->ini, c, e);
-    if (rc == 0)
-        rc = note_removed_options(c->ini);
-    if (rc == 0) {
-        *out = c;
-        return 0;
+    if (rc != 0) {
+        config_free(c);
+        return rc;
     }
-    config_free(c);
-    if (rc == ERR_NOMEM)
-        return err_set(e, rc, "out of memory");
-    return rc;
+    note_removed_options(c->ini);
+    *out = c;
+    return 0;
 }
 
 /* Frees the memory that the options in one of the section's structs own. */
@@ -226,8 +216,7 @@ void config_free(struct config *c)
         if (section->size > 0)
             free(c->values[i].items);
     }
-    if (c->ini != NULL)
-        ini_fini(c->ini);
+    ini_fini(c->ini);
     free(c->ini);
     free(c);
 }

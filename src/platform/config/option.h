@@ -27,7 +27,7 @@ struct option;
 struct option_type {
     const char *name; /* type name in the manual, such as "duration" */
     /* Parses `value` into the field. It is called at most once for a field, which is zero unless the section's init
-     * callback has set it. Returns 0, ERR_NOMEM, or ERR_BADARG with a message that describes a valid value. */
+     * callback has set it. Returns 0, or ERR_BADARG with a message that describes a valid value. */
     int (*set)(const struct option *row, const char *value, void *base, struct err *e);
     void (*clear)(const struct option *row, void *base); /* frees the field's memory; may be NULL */
     /* Returns true if `value` names no file, socket or program, so that it may come from the network. If it is NULL, as

@@ -6,6 +6,7 @@
 
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "platform/config/option.h"
 
 #define PREFIX_LEN (sizeof(SHARED_CONTENT_PREFIX) - 1)
@@ -40,9 +41,7 @@ static int content_set(const struct option *row, const char *value, void *base, 
         return err_set(e, ERR_BADARG, "expected " SHARED_CONTENT_PREFIX " and a line of 1 to %d bytes in hexadecimal",
                        SHARED_CONTENT_MAX);
     char **field = option_field(row, base);
-    *field = strdup(value);
-    if (*field == NULL)
-        return ERR_NOMEM;
+    *field = xstrdup(value);
     return 0;
 }
 
@@ -57,8 +56,8 @@ char *shared_content_decode(const char *value)
 {
     const char *hex = value + PREFIX_LEN;
     size_t len = strlen(hex) / 2;
-    char *secret = calloc(1, len + 1);
-    for (size_t i = 0; secret != NULL && i < len; i++)
+    char *secret = xcalloc(1, len + 1);
+    for (size_t i = 0; i < len; i++)
         secret[i] = (char)ascii_hex_byte(hex + 2 * i);
     return secret;
 }
@@ -97,20 +96,16 @@ static int section_check(const struct ini_section *s, struct err *e)
 int shared_read(const struct config_schema *schema, const struct config_layer *layer, struct ini_file **out,
                 struct err *e)
 {
-    struct ini_file *shared = malloc(sizeof(*shared));
-    if (shared == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct ini_file *shared = xmalloc(sizeof(*shared));
     int rc = ini_read(shared, layer, 1, &(struct config_source){.schema = schema}, e);
     for (const struct ini_section *s = shared->first; rc == 0 && s != NULL; s = s->next)
         rc = section_check(s, e);
-    if (rc == 0) {
-        *out = shared;
-        return 0;
+    if (rc != 0) {
+        shared_free(shared);
+        return rc;
     }
-    shared_free(shared);
-    if (rc == ERR_NOMEM)
-        return err_set(e, rc, "out of memory");
-    return rc;
+    *out = shared;
+    return 0;
 }
 
 void shared_free(struct ini_file *shared)
@@ -165,11 +160,8 @@ static int section_keep_secrets(struct ini_section *s, const struct ini_section 
             continue;
         const char *secret = value_at(published, i);
         if (secret != NULL && strcmp(*value, redact(row, secret, scratch)) == 0) {
-            char *copy = strdup(secret);
-            if (copy == NULL)
-                return err_set_code(e, ERR_NOMEM);
             free(*value);
-            *value = copy;
+            *value = xstrdup(secret);
         } else if (strcmp(*value, SHARED_REDACTED) == 0) {
             return ini_error(s, row->key, e, "there is no published secret for " SHARED_REDACTED " to keep");
         }
@@ -189,13 +181,11 @@ int shared_keep_secrets(struct ini_file *shared, const struct ini_file *publishe
 
 /* ── authors ── */
 
-/* Sets the author to a copy of `len` bytes. With 0 bytes, it stays unknown. Returns 0 or ERR_NOMEM. */
-static int set_author(struct setting *at, const char *author, size_t len)
+/* Sets the author to a copy of `len` bytes. With 0 bytes, it stays unknown. */
+static void set_author(struct setting *at, const char *author, size_t len)
 {
-    if (len == 0)
-        return 0;
-    at->author = strndup(author, len);
-    return at->author != NULL ? 0 : ERR_NOMEM;
+    if (len > 0)
+        at->author = xstrndup(author, len);
 }
 
 /* A position in the stored form, whose options are in the order of the sections and their rows. */
@@ -217,7 +207,7 @@ static void skip_to_line(struct author_cursor *c, unsigned number)
     }
 }
 
-int shared_read_authors(struct ini_file *shared, const char *text)
+void shared_read_authors(struct ini_file *shared, const char *text)
 {
     struct author_cursor c = {.line = text, .number = 1, .author = ""};
     for (struct ini_section *s = shared->first; s != NULL; s = s->next) {
@@ -225,14 +215,12 @@ int shared_read_authors(struct ini_file *shared, const char *text)
             if (at->value == NULL)
                 continue;
             skip_to_line(&c, at->origin.line);
-            if (set_author(at, c.author, strcspn(c.author, "\n")) != 0)
-                return ERR_NOMEM;
+            set_author(at, c.author, strcspn(c.author, "\n"));
         }
     }
-    return 0;
 }
 
-int shared_set_authors(struct ini_file *shared, const struct ini_file *published, const char *token)
+void shared_set_authors(struct ini_file *shared, const struct ini_file *published, const char *token)
 {
     for (struct ini_section *s = shared->first; s != NULL; s = s->next) {
         const struct ini_section *old = counterpart(published, s);
@@ -241,17 +229,15 @@ int shared_set_authors(struct ini_file *shared, const struct ini_file *published
                 continue;
             bool is_unchanged = cstr_equal(value_at(old, i), s->settings[i].value);
             const char *author = cstr_or_empty(is_unchanged ? old->settings[i].author : token);
-            if (set_author(&s->settings[i], author, strlen(author)) != 0)
-                return ERR_NOMEM;
+            set_author(&s->settings[i], author, strlen(author));
         }
     }
-    return 0;
 }
 
 /* ── merging ── */
 
 /* Sets option `i` of `to` to the shared value, or unsets it if that is NULL. Keeps the local value. */
-static int setting_replace(struct ini_section *to, size_t i, const struct setting *shared)
+static void setting_replace(struct ini_section *to, size_t i, const struct setting *shared)
 {
     struct setting *at = &to->settings[i];
     const char *author = cstr_or_empty(shared->author);
@@ -260,11 +246,9 @@ static int setting_replace(struct ini_section *to, size_t i, const struct settin
                            .local_value = at->value,
                            .local_origin = at->origin};
     if (shared->value == NULL)
-        return 0;
-    at->value = strdup(shared->value);
-    if (at->value == NULL)
-        return ERR_NOMEM;
-    return set_author(at, author, strlen(author));
+        return;
+    at->value = xstrdup(shared->value);
+    set_author(at, author, strlen(author));
 }
 
 static bool overrides_local(const struct setting *at)
@@ -284,11 +268,9 @@ static void note_overridden(struct ini_file *file, const struct ini_section *s, 
 
 static int section_merge(struct ini_file *file, const struct ini_section *from, struct err *e)
 {
-    struct ini_section *to;
     const struct ini_origin origin = {.label = file->shared_label, .line = from->origin.line};
     bool is_named = from->name != NULL;
-    if (ini_section_get(file, from->section, is_named ? from->name : "", origin, &to) != 0)
-        return ERR_NOMEM;
+    struct ini_section *to = ini_section_get(file, from->section, is_named ? from->name : "", origin);
     if (file->index.len > CONFIG_SECTIONS_MAX)
         return ini_error(from, NULL, e, "too many sections with the local ones: at most %d", CONFIG_SECTIONS_MAX);
     if (is_named)
@@ -296,9 +278,7 @@ static int section_merge(struct ini_file *file, const struct ini_section *from, 
     for (size_t i = 0; i < from->section->n_rows; i++) {
         if (from->settings[i].value == NULL && !is_named)
             continue;
-        int rc = setting_replace(to, i, &from->settings[i]);
-        if (rc != 0)
-            return rc;
+        setting_replace(to, i, &from->settings[i]);
         note_overridden(file, to, i);
     }
     return 0;
@@ -306,9 +286,7 @@ static int section_merge(struct ini_file *file, const struct ini_section *from, 
 
 int shared_merge(struct ini_file *file, const struct ini_file *shared, struct err *e)
 {
-    file->shared_label = strdup(shared->labels[0]);
-    if (file->shared_label == NULL)
-        return ERR_NOMEM;
+    file->shared_label = xstrdup(shared->labels[0]);
     for (const struct ini_section *s = shared->first; s != NULL; s = s->next) {
         bool is_in_text = s->origin.label != NULL;
         if (!is_in_text)
@@ -317,8 +295,6 @@ int shared_merge(struct ini_file *file, const struct ini_file *shared, struct er
         if (rc != 0)
             return rc;
     }
-    if (file->overridden.failed)
-        return ERR_NOMEM;
     return 0;
 }
 

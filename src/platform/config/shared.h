@@ -22,26 +22,26 @@ struct option_type;
 extern const struct option_type option_content;
 /* Returns true if the field of an OPTION_SHARED_CONTENT row holds the secret, and not a path. Accepts NULL. */
 bool shared_is_content(const char *value);
-/* Returns the secret in such a field as a string that the caller frees, or NULL if out of memory. */
+/* Returns the secret in such a field as a string that the caller frees. */
 char *shared_content_decode(const char *value);
 
 /* Reads shared settings, and checks that the network may set them. Their values are validated only when they are
- * loaded as config_source.shared. Returns 0, ERR_NOMEM, or ERR_BADARG with a message that starts with "LABEL:LINE:". */
+ * loaded as config_source.shared. Returns 0, ERR_NOMEM from inih, or ERR_BADARG with a message that starts with
+ * "LABEL:LINE:". */
 int shared_read(const struct config_schema *schema, const struct config_layer *layer, struct ini_file **out,
                 struct err *e) MUST_CHECK;
 void shared_free(struct ini_file *shared); /* accepts NULL */
 
 /* Replaces each redacted value with the secret that `published`, which may be NULL, has for that option. Returns 0,
- * ERR_NOMEM, or ERR_BADARG if it has none. */
+ * or ERR_BADARG if it has none. */
 int shared_keep_secrets(struct ini_file *shared, const struct ini_file *published, struct err *e) MUST_CHECK;
-/* Gives the options the authors that `text` records, which is in SHARED_FORM_STORED and was read into `shared`. Returns
- * 0 or ERR_NOMEM. */
-int shared_read_authors(struct ini_file *shared, const char *text) MUST_CHECK;
+/* Gives the options the authors that `text` records, which is in SHARED_FORM_STORED and was read into `shared`. */
+void shared_read_authors(struct ini_file *shared, const char *text);
 /* Makes `token` the author of the options that differ from `published`. The others keep their authors. Both may be
- * NULL. Returns 0 or ERR_NOMEM. */
-int shared_set_authors(struct ini_file *shared, const struct ini_file *published, const char *token) MUST_CHECK;
+ * NULL. */
+void shared_set_authors(struct ini_file *shared, const struct ini_file *published, const char *token);
 bool shared_is_empty(const struct ini_file *shared); /* Returns true if the settings have no effect. */
-/* Puts shared settings over the local ones in `file`. Returns 0, ERR_NOMEM, or ERR_BADARG for too many sections. */
+/* Puts shared settings over the local ones in `file`. Returns 0, or ERR_BADARG for too many sections. */
 int shared_merge(struct ini_file *file, const struct ini_file *shared, struct err *e) MUST_CHECK;
 /* Returns true if the shared settings decide an option of an unnamed section. */
 bool shared_decides(const struct config *c, const struct config_section *section, const char *key);

@@ -11,6 +11,7 @@
 #include "base/size.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
+#include "base/xalloc.h"
 #include "model/spec/spec.h"
 #include "platform/config/option.h"
 
@@ -180,23 +181,15 @@ int option_name_check(const char *name, size_t max, const char *kind, struct err
 }
 
 /* Stores a copy of `value`. The field stays NULL for an empty value. */
-static int text_copy(const struct option *row, const char *value, void *base)
-{
-    char **field = option_field(row, base);
-    if (value[0] == '\0')
-        return 0;
-    *field = strdup(value);
-    if (*field == NULL)
-        return ERR_NOMEM;
-    return 0;
-}
-
 static int text_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     if (strlen(value) > row->max)
         return err_set(e, ERR_BADARG, "\"%.40s...\" is too long: at most %llu bytes", value,
                        (unsigned long long)row->max);
-    return text_copy(row, value, base);
+    char **field = option_field(row, base);
+    if (value[0] != '\0')
+        *field = xstrdup(value);
+    return 0;
 }
 
 static int path_set(const struct option *row, const char *value, void *base, struct err *e)

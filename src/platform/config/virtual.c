@@ -9,6 +9,7 @@
 #include "base/list.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 
 /* Sets the names of a zeroed virtual address. `tag` may be "". */
 static void set_names(struct config_virtual *v, const char *service, const char *tag)
@@ -68,14 +69,12 @@ static int virtual_each(const struct option *row, const char *element, size_t i,
     struct config_service *service = base;
     if (!service_name_is_in_dns(service->name))
         return err_set(e, ERR_BADARG, "a service with a dot is not in DNS; for a tag, use TAG=ADDRESS:PORT");
-    struct config_virtual *all = realloc(service->virtuals, (i + 1) * sizeof(*all));
-    if (all == NULL)
-        return ERR_NOMEM;
-    service->virtuals = all;
-    memset(&all[i], 0, sizeof(all[i]));
-    int rc = parse_entry(element, service->name, &all[i], e);
+    service->virtuals = xreallocarray(service->virtuals, i + 1, sizeof(*service->virtuals));
+    struct config_virtual *v = &service->virtuals[i];
+    memset(v, 0, sizeof(*v));
+    int rc = parse_entry(element, service->name, v, e);
     for (size_t k = 0; rc == 0 && k < i; k++)
-        rc = pair_up(&all[k], &all[i], e);
+        rc = pair_up(&service->virtuals[k], v, e);
     service->policy.virtual_hash = hash_text(element, service->policy.virtual_hash);
     return rc;
 }
@@ -101,9 +100,7 @@ static int verify_section(const struct ini_section *s, void **seen, struct err *
     const struct config_service *service = s->values;
     for (size_t i = 0; i < service->n_virtuals; i++) {
         char address[IP_ADDRESS_TEXT_MAX];
-        struct ip_endpoint **first = tsearch(&service->virtuals[i].at, seen, ip_endpoint_compare);
-        if (first == NULL)
-            return ERR_NOMEM;
+        struct ip_endpoint **first = xcheck(tsearch(&service->virtuals[i].at, seen, ip_endpoint_compare));
         if (*first != &service->virtuals[i].at)
             return ini_error(s, "virtual", e, "%s is already the address of %s", ip_endpoint_address(*first, address),
                              CONTAINER_OF(*first, struct config_virtual, at)->name);

@@ -7,8 +7,7 @@
 /* Parses a list of [TAG=]ADDRESS:PORT into a struct config_service, which must have its name. */
 extern const struct option_type option_virtual;
 
-/* Checks all services, given the section of the first. Returns 0, ERR_NOMEM, or ERR_BADARG if a virtual address is used
- * twice. */
+/* Checks all services, given the section of the first. Returns ERR_BADARG if a virtual address is used twice. */
 int config_virtual_verify(const struct ini_section *first, struct err *e) MUST_CHECK;
 
 #endif

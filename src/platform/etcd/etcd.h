@@ -6,7 +6,7 @@
  * within the call; its arguments are valid until it returns. A call that is not cancelled completes with a response, or
  * with ERR_UNAVAILABLE after timeout_ms. The outcome of a write is then unknown, and only a read or a conditional write
  * can determine it. The outcome is also unknown after ERR_LIMIT (quota exhausted), because etcd returns this error even
- * for the write that filled the quota. A range or a watch fails with ERR_NOMEM if its response is too large. */
+ * for the write that filled the quota. A range or a watch fails with ERR_SPACE if its response is too large. */
 #ifndef PLATFORM_ETCD_ETCD_H
 #define PLATFORM_ETCD_ETCD_H
 
@@ -153,7 +153,7 @@ struct etcd_watcher;
 struct etcd_vtable {
     void (*range)(struct etcd *e, const struct etcd_range *r, uint32_t timeout_ms, etcd_range_done *done, void *arg);
     void (*txn)(struct etcd *e, const struct etcd_txn *t, uint32_t timeout_ms, etcd_txn_done *done, void *arg);
-    /* Starts a watch, or returns NULL if out of memory. The watcher is valid until the `ended` callback or `cancel`.
+    /* Starts a watch. The watcher is valid until the `ended` callback or `cancel`.
      * `cancel` may be called from the `events` callback, but not after `ended`. */
     struct etcd_watcher *(*watch)(struct etcd *e, const struct etcd_watch *w, const struct etcd_watch_handler *h);
     void (*cancel)(struct etcd_watcher *w);

@@ -6,6 +6,7 @@
 
 #include "base/array.h"
 #include "base/duration.h"
+#include "base/xalloc.h"
 #include "platform/config/option.h"
 
 #define AT(field)      .offset = offsetof(struct config_etcd, field)
@@ -99,9 +100,7 @@ static int host_each(const struct option *row, const char *element, size_t i, vo
                        "invalid endpoint \"%.60s\": expected host:port, such as 10.0.0.5:%u, "
                        "[2001:db8::5]:%u or etcd-1.example:%u",
                        element, (unsigned)row->min, (unsigned)row->min, (unsigned)row->min);
-    hosts[i] = malloc(CONFIG_HOST_MAX + sizeof(":65535"));
-    if (hosts[i] == NULL)
-        return ERR_NOMEM;
+    hosts[i] = xmalloc(CONFIG_HOST_MAX + sizeof(":65535"));
     sprintf(hosts[i], "%.*s:%u", (int)len, element, port);
     return 0;
 }

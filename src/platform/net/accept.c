@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/io/timer.h"
+#include "base/xalloc.h"
 
 #define ACCEPT_BATCH 64
 #define RETRY_S      0.1
@@ -84,18 +85,15 @@ static void on_client(struct ev_loop *loop, ev_io *io, int events)
     }
 }
 
-int listeners_add(struct listeners *l, int fd, int kind)
+void listeners_add(struct listeners *l, int fd, int kind)
 {
-    struct listener *listener = malloc(sizeof(*listener));
-    if (listener == NULL)
-        return ERR_NOMEM;
+    struct listener *listener = xmalloc(sizeof(*listener));
     listener->parent = l;
     listener->kind = kind;
     ev_io_init(&listener->io, on_client, fd, EV_READ);
     ev_io_start(l->loop, &listener->io);
     list_init(&listener->link);
     list_push(&l->all, &listener->link);
-    return 0;
 }
 
 void listeners_pause(struct listeners *l, bool is_paused)

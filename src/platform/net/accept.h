@@ -8,7 +8,6 @@
 #include <stdbool.h>
 #include <sys/socket.h>
 
-#include "base/err.h"
 #include "base/list.h"
 
 struct listeners_callbacks {
@@ -32,8 +31,8 @@ struct listeners {
 void listeners_init(struct listeners *l, struct ev_loop *loop, const struct listeners_callbacks *callbacks);
 /* Stops accepting connections. Does not close the listening sockets, which the caller owns. */
 void listeners_fini(struct listeners *l);
-/* Starts accepting connections on `fd`. Returns 0 or ERR_NOMEM. */
-int listeners_add(struct listeners *l, int fd, int kind) MUST_CHECK;
+/* Starts accepting connections on `fd`. */
+void listeners_add(struct listeners *l, int fd, int kind);
 /* Pauses or resumes accepting. During a pause, new clients wait in the listen backlog. */
 void listeners_pause(struct listeners *l, bool is_paused);
 

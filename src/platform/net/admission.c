@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/xalloc.h"
 #include "platform/sys/random.h"
 #include "platform/sys/slices.h"
 
@@ -109,15 +110,12 @@ static void evict_from(struct admission *a, struct admission_tenant *tenant)
     a->evict(victim);
 }
 
-/* Moves a connection from its current tenant, if any, to tenant `id` in `rank`, which is created if necessary. Returns
- * 0, or ERR_NOMEM with nothing changed. */
-static int assign(struct admission *a, struct admission_entry *entry, enum admission_rank rank, uint64_t id)
+/* Moves a connection from its current tenant, if any, to tenant `id` in `rank`, which is created if necessary. */
+static void assign(struct admission *a, struct admission_entry *entry, enum admission_rank rank, uint64_t id)
 {
     struct admission_tenant *tenant = find(a, rank, id);
     if (tenant == NULL) {
-        tenant = calloc(1, sizeof(*tenant));
-        if (tenant == NULL)
-            return ERR_NOMEM;
+        tenant = xcalloc(1, sizeof(*tenant));
         tenant->rank = rank;
         list_init(&tenant->link);
         list_init(&tenant->entries);
@@ -131,10 +129,9 @@ static int assign(struct admission *a, struct admission_entry *entry, enum admis
     list_push(&tenant->entries, &entry->link);
     set_count(a, tenant, tenant->n + 1);
     admission_charge(a, entry, bytes);
-    return 0;
 }
 
-int admission_add(struct admission *a, struct admission_entry *entry, const char *address)
+void admission_add(struct admission *a, struct admission_entry *entry, const char *address)
 {
     entry->source = hash_text(address, a->key);
     struct admission_tenant *own = find(a, RANK_NEW, entry->source);
@@ -143,7 +140,7 @@ int admission_add(struct admission *a, struct admission_entry *entry, const char
         evict_from(a, own);
     else if (is_full && a->n[RANK_NEW] >= ADMISSION_RESERVE(a->limit))
         evict_from(a, largest(a, RANK_NEW));
-    return assign(a, entry, RANK_NEW, entry->source);
+    assign(a, entry, RANK_NEW, entry->source);
 }
 
 /* Returns true if a new connection can be promoted to `rank`, where its tenant has `n_own` connections. At the limit,
@@ -186,13 +183,13 @@ void admission_use(struct admission *a, struct admission_entry *entry, enum admi
         if (!make_room(a, rank, n_own))
             return;
     }
-    (void)assign(a, entry, rank, id); /* Without memory, the connection keeps its rank. */
+    assign(a, entry, rank, id);
 }
 
 void admission_demote(struct admission *a, struct admission_entry *entry)
 {
     if (entry->tenant != NULL && entry->tenant->rank != RANK_NEW)
-        (void)assign(a, entry, RANK_NEW, entry->source);
+        assign(a, entry, RANK_NEW, entry->source);
 }
 
 uint64_t admission_queue(const struct admission *a, const struct admission_entry *entry, const char *token)

@@ -10,7 +10,6 @@
 #ifndef PLATFORM_NET_ADMISSION_H
 #define PLATFORM_NET_ADMISSION_H
 
-#include "base/err.h"
 #include "base/list.h"
 #include "base/map.h"
 
@@ -49,8 +48,8 @@ struct admission {
 void admission_init(struct admission *a, void (*evict)(struct admission_entry *entry));
 void admission_fini(struct admission *a); /* Remove all entries first. */
 /* Adds a connection with RANK_NEW. First evicts another of that rank if the address has reached source_limit, or if the
- * server is full and RANK_NEW has used its reserve. Returns 0 or ERR_NOMEM. */
-int admission_add(struct admission *a, struct admission_entry *entry, const char *address) MUST_CHECK;
+ * server is full and RANK_NEW has used its reserve. */
+void admission_add(struct admission *a, struct admission_entry *entry, const char *address);
 /* Marks a connection as recently used, and promotes it to `rank` if that is higher, which may evict another connection.
  * It keeps its rank if there is no room, or if it has no token and its address has reached source_limit. `token` is the
  * name of the credential, or NULL. Does nothing for a removed connection. */

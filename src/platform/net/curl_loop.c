@@ -2,9 +2,8 @@
  * Each event is passed to curl_multi_socket_action, after which the finished transfers are removed and reported.
  *
  * curl must not be re-entered from its own callbacks, so they only start and stop watchers, and even a timeout of 0
- * goes through the timer. `done` runs outside those callbacks and may start another transfer. If a watcher cannot be
- * allocated, its transfer advances only on curl's timers. The socket callback must not return an error, because curl
- * would then stop the timers of all transfers, and they would never end.
+ * goes through the timer. `done` runs outside those callbacks and may start another transfer. The socket callback must
+ * not return an error, because curl would then stop the timers of all transfers, and they would never end.
  *
  * curl must not look up names, because ending a transfer would block until its resolver thread exits. Only 7.87 and
  * later can be told otherwise. A transfer to a host name therefore runs like this:
@@ -29,6 +28,7 @@
 #include "base/list.h"
 #include "base/must.h"
 #include "base/text/number.h"
+#include "base/xalloc.h"
 #include "platform/net/dial.h"
 #include "platform/net/tls.h"
 
@@ -77,7 +77,7 @@ static int refuse_lookup(void *resolver, void *reserved, void *arg)
     return 1;
 }
 
-/* Returns the current cache of resolved names, or NULL if out of memory. */
+/* Returns the current cache of resolved names, or NULL if libcurl is out of memory. */
 static CURLSH *current_cache(struct curl_loop *c)
 {
     uint64_t now_ms = clock_mono_ms();
@@ -141,12 +141,10 @@ static void on_lookup_timeout(struct ev_loop *loop, ev_timer *timer, int revents
     named_fail(t, t->deadline_ms != UINT64_MAX ? CURLE_OPERATION_TIMEDOUT : CURLE_COULDNT_RESOLVE_HOST);
 }
 
-/* Returns NULL if out of memory. */
+/* Returns NULL if libcurl is out of memory. */
 static struct named_transfer *named_new(struct curl_loop *c, CURL *easy, const char *host, uint16_t port)
 {
-    struct named_transfer *t = calloc(1, sizeof(*t) + strlen(host) + 1);
-    if (t == NULL)
-        return NULL;
+    struct named_transfer *t = xcalloc(1, sizeof(*t) + strlen(host) + 1);
     t->parent = c;
     t->easy = easy;
     t->cache = current_cache(c);
@@ -174,7 +172,7 @@ static CURLcode resume(struct named_transfer *t)
     if (t->deadline_ms != UINT64_MAX)
         curl_easy_setopt(t->easy, CURLOPT_TIMEOUT_MS, (long)(t->deadline_ms - now_ms));
     t->entries = curl_slist_append(NULL, buf_cstr(&t->entry));
-    if (t->entry.failed || t->entries == NULL)
+    if (t->entries == NULL)
         return CURLE_OUT_OF_MEMORY;
     curl_easy_setopt(t->easy, CURLOPT_RESOLVE, t->entries);
     if (curl_multi_add_handle(t->parent->multi, t->easy) != CURLM_OK)
@@ -317,9 +315,7 @@ static int set_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void *a
         return 0;
     }
     if (w == NULL) {
-        w = malloc(sizeof(*w));
-        if (w == NULL)
-            return 0;
+        w = xmalloc(sizeof(*w));
         if (curl_multi_assign(c->multi, fd, w) != CURLM_OK) {
             free(w);
             return 0;
@@ -340,14 +336,12 @@ int curl_loop_new(struct ev_loop *loop, long max_idle, curl_done_fn *done, void 
 {
     if (curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
         return ERR_NOMEM;
-    struct curl_loop *c = calloc(1, sizeof(*c));
     CURLM *multi = curl_multi_init();
-    if (c == NULL || multi == NULL) {
-        free(c);
-        curl_multi_cleanup(multi);
+    if (multi == NULL) {
         curl_global_cleanup();
         return ERR_NOMEM;
     }
+    struct curl_loop *c = xmalloc(sizeof(*c));
     *c = (struct curl_loop){.loop = loop, .multi = multi, .done = done, .arg = arg};
     ev_timer_init(&c->timer, on_timer, 0., 0.);
     c->timer.data = c;

@@ -20,7 +20,7 @@ struct tls;
  * Called only from the event loop, never from within a function of this header. */
 typedef void curl_done_fn(void *arg, CURL *easy, CURLcode code);
 
-/* Creates a multi handle that caches at most `max_idle` idle connections. Returns 0 or ERR_NOMEM. */
+/* Creates a multi handle that caches at most `max_idle` idle connections. Returns 0, or ERR_NOMEM from libcurl. */
 int curl_loop_new(struct ev_loop *loop, long max_idle, curl_done_fn *done, void *arg,
                   struct curl_loop **out) MUST_CHECK;
 /* For CURLOPT_CONNECT_ONLY: keeps finished handles attached, and their connections open, until curl_loop_remove. */
@@ -28,10 +28,10 @@ void curl_loop_stay_connected(struct curl_loop *c);
 /* Frees the multi handle. All transfers must have been removed. Accepts NULL. */
 void curl_loop_free(struct curl_loop *c);
 /* Makes a handle require TLS 1.2 or later, and trust only the CAs of `trust`, which must outlive its transfers. Returns
- * false if memory runs out. */
+ * false if libcurl runs out of memory. */
 bool curl_loop_set_trust(CURL *easy, struct tls *trust) MUST_CHECK;
 /* Starts a transfer to the host of its URL. The caller still owns `easy`. A lookup may take 30 s in addition to the
- * handle's timeouts. Returns 0 or ERR_NOMEM. */
+ * handle's timeouts. Returns 0, or ERR_NOMEM if libcurl or the lookup lacks resources. */
 int curl_loop_add(struct curl_loop *c, CURL *easy) MUST_CHECK;
 
 struct curl_destination {

@@ -24,6 +24,7 @@
 #include "base/io/timer.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "platform/net/sockopt.h"
 #include "platform/sys/thread.h"
 
@@ -87,7 +88,7 @@ static int lookup_start(struct dial_lookup *l)
     pthread_attr_t attr;
     pthread_t thread;
     if (pthread_attr_init(&attr) != 0)
-        return ERR_NOMEM;
+        return ERR_IO;
     pthread_attr_setdetachstate(&attr, PTHREAD_CREATE_DETACHED);
     int rc = thread_start(&thread, &attr, lookup_run, l);
     pthread_attr_destroy(&attr);
@@ -277,13 +278,8 @@ int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t t
                void *arg, struct dial **out)
 {
     size_t host_size = strlen(host) + 1;
-    struct dial *d = calloc(1, sizeof(*d));
-    struct dial_lookup *l = calloc(1, sizeof(*l) + host_size);
-    if (d == NULL || l == NULL) {
-        free(l);
-        free(d);
-        return ERR_NOMEM;
-    }
+    struct dial *d = xcalloc(1, sizeof(*d));
+    struct dial_lookup *l = xcalloc(1, sizeof(*l) + host_size);
     memcpy(l->host, host, host_size);
     snprintf(l->port, sizeof(l->port), "%u", port);
     *d =

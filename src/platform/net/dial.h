@@ -21,7 +21,7 @@ struct sockaddr;
 typedef void dial_done_fn(void *arg, int fd, int os_errno, const char *reason);
 
 /* Starts connecting to `host` (copied), a name or an IP address without brackets. `timeout_ms` covers the lookup and
- * all attempts. Returns 0, ERR_NOMEM, or ERR_IO if out of descriptors or threads; `done` is called only after 0. */
+ * all attempts. Returns 0, or ERR_IO if out of descriptors or threads; `done` is called only after 0. */
 int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t timeout_ms, dial_done_fn *done,
                void *arg, struct dial **out) MUST_CHECK;
 /* Makes a dial that was just started open a connected UDP socket instead. */

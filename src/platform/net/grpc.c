@@ -24,6 +24,7 @@
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
+#include "base/xalloc.h"
 
 #define PREFIX         5          /* message prefix: compression flag and 32-bit length */
 #define STREAM_BYTES   (4 << 20)  /* flow control window of each stream */
@@ -286,23 +287,22 @@ static int on_header(nghttp2_session *h2, const nghttp2_frame *frame, const uint
 }
 
 /* Called by nghttp2 with a piece of a response body. Buffers it, and queues a streaming call for dispatch. Fails the
- * call if the connection's buffer limit or memory is exhausted. */
+ * call if it would exceed the connection's buffer limit. */
 static int on_data(nghttp2_session *h2, uint8_t flags, int32_t stream, const uint8_t *data, size_t len, void *arg)
 {
     struct grpc *g = arg;
     struct grpc_call *c = call_of(h2, stream);
     if (c == NULL)
         return 0;
-    size_t before = c->in.len;
-    if (len <= g->buffer_max - g->buffered)
-        buf_append(&c->in, data, len);
-    g->buffered += c->in.len - before;
-    if (c->in.len != before + len) {
+    if (len > g->buffer_max - g->buffered) {
         reset_stream(c, NGHTTP2_CANCEL);
         call_finish(c, GRPC_RESOURCE_EXHAUSTED, GRPC_TOO_LARGE);
-    } else if (c->is_stream) {
-        call_mark_ready(c);
+        return 0;
     }
+    buf_append(&c->in, data, len);
+    g->buffered += len;
+    if (c->is_stream)
+        call_mark_ready(c);
     return 0;
 }
 
@@ -435,9 +435,7 @@ static int submit(struct grpc *g, struct grpc_call *c, const struct grpc_request
 struct grpc_call *grpc_call(struct grpc *g, const struct grpc_request *r, const struct grpc_handler *h)
 {
     must(grpc_is_ready(g));
-    struct grpc_call *c = malloc(sizeof(*c));
-    if (c == NULL)
-        return NULL;
+    struct grpc_call *c = xmalloc(sizeof(*c));
     *c = (struct grpc_call){.grpc = g,
                             .handler = *h,
                             .message = r->message,
@@ -510,9 +508,7 @@ bool grpc_is_ready(const struct grpc *g)
 
 int grpc_new(const struct grpc_options *o, const struct grpc_callbacks *callbacks, struct grpc **out)
 {
-    struct grpc *g = calloc(1, sizeof(*g));
-    if (g == NULL)
-        return ERR_NOMEM;
+    struct grpc *g = xcalloc(1, sizeof(*g));
     g->loop = o->loop;
     g->callbacks = *callbacks;
     g->buffer_max = o->buffer_max;

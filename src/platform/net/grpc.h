@@ -66,7 +66,7 @@ struct grpc_callbacks {
     void (*closed)(void *arg, int code, const char *reason);
 };
 
-/* Starts connecting. Returns 0, ERR_NOMEM, or ERR_IO if no descriptor is available. */
+/* Starts connecting. Returns 0, ERR_NOMEM from nghttp2, or ERR_IO if no descriptor is available. */
 int grpc_new(const struct grpc_options *o, const struct grpc_callbacks *callbacks, struct grpc **out) MUST_CHECK;
 /* Closes the connection and frees pending calls without invoking their handlers. Accepts NULL. From within a callback,
  * this takes effect when the callback returns. */
@@ -111,7 +111,7 @@ struct grpc_handler {
     void (*ended)(void *arg, const struct grpc_end *end);
 };
 
-/* Starts a call. Requires grpc_is_ready(). Returns NULL if out of memory. */
+/* Starts a call. Requires grpc_is_ready(). Returns NULL if nghttp2 is out of memory. */
 struct grpc_call *grpc_call(struct grpc *g, const struct grpc_request *r, const struct grpc_handler *h);
 /* Cancels and frees a call, and resets its stream. Its handler is not called again. */
 void grpc_cancel(struct grpc_call *c);

@@ -53,7 +53,7 @@ void grpc_dispatch(struct grpc *g);
 void grpc_end_all(struct grpc *g);
 
 /* ── grpc_wire.c ── */
-/* Initializes the watchers and starts connecting; must be called first. Returns 0, ERR_NOMEM or ERR_IO. */
+/* Initializes the watchers and starts connecting; must be called first. Returns 0 or ERR_IO. */
 int grpc_wire_start(struct grpc *g, const struct grpc_options *o) MUST_CHECK;
 /* Makes an open connection that may have been idle send its output in this event loop iteration. */
 void grpc_wire_resume(struct grpc *g);

@@ -22,6 +22,7 @@
 #include "base/io/timer.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 
 #define READ_BYTES        65536     /* larger than a TLS record */
 #define RECEIVE_BYTES     (1 << 20) /* input per event loop iteration */
@@ -106,7 +107,7 @@ static void receive(struct grpc *g)
     }
 }
 
-/* Collects pending output from nghttp2, up to about WRITE_BYTES. Returns false on error. */
+/* Collects pending output from nghttp2, up to about WRITE_BYTES. Returns false if nghttp2 fails. */
 static bool collect_output(struct grpc *g)
 {
     while (g->out.len < WRITE_BYTES) {
@@ -118,7 +119,7 @@ static bool collect_output(struct grpc *g)
             break;
         buf_append(&g->out, bytes, (size_t)n);
     }
-    return !g->out.failed;
+    return true;
 }
 
 /* Writes nghttp2's output until none is left or the socket would block. Fails the connection on an error, or if the
@@ -256,9 +257,7 @@ int grpc_wire_start(struct grpc *g, const struct grpc_options *o)
     g->io.data = g->flush.data = g->timer.data = g;
     buf_init(&g->out, 0);
     g->tls = o->tls;
-    g->server_name = strdup(o->server_name != NULL ? o->server_name : o->host);
-    if (g->server_name == NULL)
-        return ERR_NOMEM;
+    g->server_name = xstrdup(o->server_name != NULL ? o->server_name : o->host);
     ev_now_update(g->loop); /* libev's cached time may be stale after a long iteration */
     ev_timer_start(g->loop, &g->timer);
     int rc = dial_start(g->loop, o->host, o->port, o->open_ms, on_dialled, g, &g->dial);

@@ -15,21 +15,16 @@
 
 #include "base/log.h"
 #include "base/text/number.h"
+#include "base/xalloc.h"
 #include "platform/net/listen.h"
 #include "platform/net/socket_address.h"
 
 #define FIRST_FD 3
 
-int inherited_add(struct inherited *set, int fd, enum socket_origin origin)
+void inherited_add(struct inherited *set, int fd, enum socket_origin origin)
 {
-    struct inherited_socket *grown = reallocarray(set->sockets, set->n + 1, sizeof(*grown));
-    if (grown == NULL) {
-        close(fd);
-        return ERR_NOMEM;
-    }
-    set->sockets = grown;
+    set->sockets = xreallocarray(set->sockets, set->n + 1, sizeof(*set->sockets));
     set->sockets[set->n++] = (struct inherited_socket){.fd = fd, .origin = origin};
-    return 0;
 }
 
 /* Returns the number of descriptors that systemd has passed to this process. */
@@ -60,7 +55,7 @@ static void close_reservation(int fd)
     close(fd);
 }
 
-int inherited_from_systemd(struct inherited *set)
+void inherited_from_systemd(struct inherited *set)
 {
     int end_fd = FIRST_FD + count_passed();
     unsetenv("LISTEN_PID"); /* Child processes must not see these variables. */
@@ -69,15 +64,11 @@ int inherited_from_systemd(struct inherited *set)
     for (int fd = FIRST_FD; fd < end_fd; fd++) {
         if (fcntl(fd, F_SETFD, FD_CLOEXEC) != 0)
             break;
-        if (option_of(fd, SO_TYPE) == SOCK_STREAM && !option_of(fd, SO_ACCEPTCONN)) {
+        if (option_of(fd, SO_TYPE) == SOCK_STREAM && !option_of(fd, SO_ACCEPTCONN))
             close_reservation(fd);
-            continue;
-        }
-        int rc = inherited_add(set, fd, SOCKET_IS_SYSTEMD);
-        if (rc != 0)
-            return rc;
+        else
+            inherited_add(set, fd, SOCKET_IS_SYSTEMD);
     }
-    return 0;
 }
 
 /* Gets the address that `fd` is bound to. Returns false unless it is an IPv4, IPv6 or Unix socket. */

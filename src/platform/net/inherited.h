@@ -5,7 +5,6 @@
 
 #include <stddef.h>
 
-#include "base/err.h"
 #include "platform/config/config.h"
 
 /* Determines which process removes the file of a Unix socket at shutdown. */
@@ -25,11 +24,11 @@ struct inherited { /* A zeroed struct is an empty set. */
     size_t n;
 };
 
-/* Adds a socket. Takes ownership of `fd`, even on failure. Returns 0 or ERR_NOMEM. */
-int inherited_add(struct inherited *set, int fd, enum socket_origin origin) MUST_CHECK;
-/* Adds the sockets announced in $LISTEN_FDS, if $LISTEN_PID is this process. Returns 0 or ERR_NOMEM. Always removes
- * these variables from the environment. */
-int inherited_from_systemd(struct inherited *set) MUST_CHECK;
+/* Adds a socket. Takes ownership of `fd`. */
+void inherited_add(struct inherited *set, int fd, enum socket_origin origin);
+/* Adds the sockets announced in $LISTEN_FDS, if $LISTEN_PID is this process. Always removes these variables from the
+ * environment. */
+void inherited_from_systemd(struct inherited *set);
 /* Removes and returns a socket bound to `at`, or -1 if there is none. The caller owns it. `origin` may be NULL. */
 int inherited_take(struct inherited *set, const struct config_listen *at, int socktype, enum socket_origin *origin);
 /* Closes the unclaimed sockets, logs a warning for each, and frees the set. */

@@ -21,6 +21,7 @@
 #include <unistd.h>
 
 #include "base/text/number.h"
+#include "base/xalloc.h"
 #include "platform/net/socket_address.h"
 
 static bool is_operator_user(uid_t user)
@@ -36,9 +37,7 @@ static bool has_supplementary_group(int fd, gid_t group)
     (void)getsockopt(fd, SOL_SOCKET, SO_PEERGROUPS, NULL, &len); /* This fails, and sets the length. */
     if (len == 0)
         return false;
-    gid_t *groups = malloc(len);
-    if (groups == NULL)
-        return false;
+    gid_t *groups = xmalloc(len);
     bool is_member = false;
     if (getsockopt(fd, SOL_SOCKET, SO_PEERGROUPS, groups, &len) == 0)
         for (size_t i = 0; i < len / sizeof(*groups); i++)

@@ -9,6 +9,7 @@
 
 #include "base/array.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "platform/net/peer_user.h"
 #include "platform/sys/mkdir.h"
 #include "platform/sys/sd_notify.h"
@@ -20,32 +21,18 @@ static bool reserves_ports(void)
     return !cstr_is_empty(getenv("ROLLCALLD_RESERVE_PORTS"));
 }
 
-/* Appends a socket pair for DNS address `i`, with both descriptors set to -1. */
-static int add_pair(struct sockets *s, size_t i)
-{
-    struct listen_pair *grown = reallocarray(s->pairs[i], s->n_pairs[i] + 1, sizeof(*grown));
-    if (grown == NULL)
-        return ERR_NOMEM;
-    s->pairs[i] = grown;
-    grown[s->n_pairs[i]++] = (struct listen_pair){.udp = -1, .tcp = -1};
-    return 0;
-}
-
 /* Allocates at least one pair per worker for DNS address `i`, and claims all inherited sockets bound to it. */
-static int make_pairs(struct sockets *s, size_t i, unsigned n_workers, struct inherited *inherited)
+static void make_pairs(struct sockets *s, size_t i, unsigned n_workers, struct inherited *inherited)
 {
-    for (unsigned k = 0;; k++) {
+    for (;;) {
         enum socket_origin origin = SOCKET_IS_OURS;
         struct listen_pair pair = {.udp = inherited_take(inherited, &s->dns[i], SOCK_DGRAM, &origin),
                                    .tcp = inherited_take(inherited, &s->dns[i], SOCK_STREAM, NULL)};
         s->is_dns_from_systemd |= origin == SOCKET_IS_SYSTEMD;
-        if (k >= n_workers && pair.udp < 0 && pair.tcp < 0)
-            return 0;
-        if (add_pair(s, i) != 0) {
-            listen_close_pairs(&pair, 1);
-            return ERR_NOMEM;
-        }
-        s->pairs[i][k] = pair;
+        if (s->n_pairs[i] >= n_workers && pair.udp < 0 && pair.tcp < 0)
+            return;
+        s->pairs[i] = xreallocarray(s->pairs[i], s->n_pairs[i] + 1, sizeof(pair));
+        s->pairs[i][s->n_pairs[i]++] = pair;
     }
 }
 
@@ -56,10 +43,8 @@ static int open_dns(const struct config *c, unsigned n_workers, struct inherited
     for (size_t i = 0; i < c->dns.n_listen; i++) {
         s->dns[i] = c->dns.listen[i];
         s->n_dns++;
-        int rc = make_pairs(s, i, n_workers, inherited);
-        if (rc != 0)
-            return err_set_code(e, rc);
-        rc = listen_open_pairs(&s->dns[i], s->pairs[i], s->n_pairs[i], e);
+        make_pairs(s, i, n_workers, inherited);
+        int rc = listen_open_pairs(&s->dns[i], s->pairs[i], s->n_pairs[i], e);
         if (rc != 0)
             return rc;
     }

@@ -30,7 +30,7 @@ struct sockets {
 };
 
 /* Opens the DNS and registry listeners, reusing inherited sockets and creating missing Unix socket directories. Returns
- * 0, ERR_IO or ERR_NOMEM. On error nothing is left open. */
+ * 0 or ERR_IO. On error nothing is left open. */
 int sockets_open(const struct config *c, unsigned n_workers, struct inherited *inherited, struct sockets *out,
                  struct err *e) MUST_CHECK;
 /* Adds the listeners of another protocol after sockets_open(). On error the caller calls sockets_close(). */

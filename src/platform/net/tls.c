@@ -20,6 +20,7 @@
 
 #include "base/compat.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "platform/net/dial_error.h"
 
 #define PRIVATE_CAS_MAX  16    /* A file with more CAs counts as a public trust store. */
@@ -177,18 +178,10 @@ int tls_new(const struct tls_files *files, struct tls **out, struct err *e)
     const char *paths[FILES] = {[FILE_CA] = files->ca, [FILE_CERT] = files->cert, [FILE_KEY] = files->key};
     if ((files->cert == NULL) != (files->key == NULL))
         return err_set(e, ERR_BADARG, "TLS requires both a certificate and its key");
-    struct tls *t = calloc(1, sizeof(*t));
-    if (t == NULL)
-        return err_set(e, ERR_NOMEM, "cannot start TLS: out of memory");
-    for (int i = 0; i < FILES; i++) {
-        if (paths[i] == NULL)
-            continue;
-        t->files[i].path = strdup(paths[i]);
-        if (t->files[i].path == NULL) {
-            tls_free(t);
-            return err_set(e, ERR_NOMEM, "cannot start TLS: out of memory");
-        }
-    }
+    struct tls *t = xcalloc(1, sizeof(*t));
+    for (int i = 0; i < FILES; i++)
+        if (paths[i] != NULL)
+            t->files[i].path = xstrdup(paths[i]);
     t->is_insecure = files->is_insecure;
     t->is_probe = files->is_probe;
     t->is_resp = files->is_resp;
@@ -356,8 +349,8 @@ void tls_share_ca_store(struct tls *t, void *ssl_ctx)
     SSL_CTX_set1_cert_store(ssl_ctx, SSL_CTX_get_cert_store(t->ctx));
 }
 
-/* Attaches `ssl` to `fd`, as a client of the server `name`, or as a server if `name` is NULL. Returns false if out of
- * memory. */
+/* Attaches `ssl` to `fd`, as a client of the server `name`, or as a server if `name` is NULL. Returns false if OpenSSL
+ * is out of memory. */
 static bool set_role(const struct tls *t, SSL *ssl, int fd, const char *name)
 {
     if (SSL_set_fd(ssl, fd) != 1)
@@ -378,9 +371,7 @@ int tls_open(struct tls *t, int fd, const char *name, struct tls_conn **out)
 {
     if (!t->is_resp)
         tls_refresh(t);
-    struct tls_conn *c = calloc(1, sizeof(*c));
-    if (c == NULL)
-        return ERR_NOMEM;
+    struct tls_conn *c = xcalloc(1, sizeof(*c));
     c->ssl = SSL_new(t->ctx);
     if (c->ssl == NULL || !set_role(t, c->ssl, fd, name)) {
         tls_close(c);

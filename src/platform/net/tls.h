@@ -22,7 +22,8 @@ struct tls_files {    /* paths of PEM files */
 
 struct tls; /* trusted CAs and own certificate, shared by many connections */
 
-/* Loads the files and copies their paths. Returns 0, ERR_NOMEM, or ERR_BADARG if a file is missing or invalid. */
+/* Loads the files and copies their paths. Returns 0, ERR_NOMEM from OpenSSL, or ERR_BADARG if a file is missing or
+ * invalid. */
 int tls_new(const struct tls_files *files, struct tls **out, struct err *e) MUST_CHECK;
 void tls_free(struct tls *t); /* accepts NULL */
 
@@ -51,7 +52,7 @@ struct tls_conn;
 /* Starts TLS on `fd`, which the caller still owns. The server's certificate must match `name` (copied), a host name or
  * an address. Changed files are reloaded first, so a renewed certificate needs no restart; if they are invalid, the
  * previous contents stay in use. If `name` is NULL, this side is the server. The connection may outlive `t`. Returns 0
- * or ERR_NOMEM. */
+ * or ERR_NOMEM from OpenSSL. */
 int tls_open(struct tls *t, int fd, const char *name, struct tls_conn **out) MUST_CHECK;
 void tls_close(struct tls_conn *c); /* accepts NULL */
 /* Continues the handshake. Returns 1 once it is complete, 0 if it must be called again when the socket is ready (see

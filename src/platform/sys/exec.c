@@ -29,6 +29,7 @@
 #include "base/list.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "platform/sys/exec_child.h"
 
 /* musl and glibc before 2.36 have no wrapper for pidfds (Linux 5.4), and older headers also lack the numbers. */
@@ -294,9 +295,7 @@ int program_start(struct program_runner *r, const struct program_job *job, struc
 {
     if (r->n_stuck >= STUCK_MAX)
         return err_set(e, ERR_IO, "%u killed child processes have not exited yet", r->n_stuck);
-    struct child_process *j = malloc(sizeof(*j));
-    if (j == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct child_process *j = xmalloc(sizeof(*j));
     *j = (struct child_process){
         .runner = r,
         .arg = job->arg,
@@ -318,16 +317,13 @@ int program_start(struct program_runner *r, const struct program_job *job, struc
 
 /* ── runner lifecycle ── */
 
-int program_runner_new(struct ev_loop *loop, program_done_fn *done, struct program_runner **out)
+struct program_runner *program_runner_new(struct ev_loop *loop, program_done_fn *done)
 {
-    struct program_runner *r = calloc(1, sizeof(*r));
-    if (r == NULL)
-        return ERR_NOMEM;
+    struct program_runner *r = xcalloc(1, sizeof(*r));
     *r = (struct program_runner){.loop = loop, .done = done};
     list_init(&r->running);
     list_init(&r->dying);
-    *out = r;
-    return 0;
+    return r;
 }
 
 /* Kills and frees all jobs of a list without reporting them. Waits up to REAP_MS for each to exit. */

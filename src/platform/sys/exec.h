@@ -36,11 +36,11 @@ struct program_job {
     uint32_t timeout_ms;
 };
 
-/* Creates a runner. `loop` must not be libev's default loop, which reaps every child. Returns 0 or ERR_NOMEM. */
-int program_runner_new(struct ev_loop *loop, program_done_fn *done, struct program_runner **out) MUST_CHECK;
+/* Creates a runner. `loop` must not be libev's default loop, which reaps every child. */
+struct program_runner *program_runner_new(struct ev_loop *loop, program_done_fn *done);
 /* Kills all running programs and frees the runner. Accepts NULL. */
 void program_runner_free(struct program_runner *r);
-/* Starts a program. Returns 0, ERR_NOMEM or ERR_IO. After an error the completion callback is not called. */
+/* Starts a program. Returns 0 or ERR_IO. After an error the completion callback is not called. */
 int program_start(struct program_runner *r, const struct program_job *job, struct err *e) MUST_CHECK;
 
 #endif

@@ -7,6 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/xalloc.h"
+
 void exec_env_put(struct exec_env *e, const char *name, const char *suffix, const char *value)
 {
     buf_puts(&e->text, name);
@@ -24,21 +26,6 @@ void exec_env_put_number(struct exec_env *e, const char *name, const char *suffi
     exec_env_put(e, name, suffix, text);
 }
 
-/* Returns a NULL-terminated array of the variables, in one allocation with their texts, or NULL if out of memory. */
-static char **build_array(const struct exec_env *e)
-{
-    char **out = malloc((e->n + 1) * sizeof(*out) + e->text.len);
-    if (out == NULL)
-        return NULL;
-    char *at = memcpy(out + e->n + 1, e->text.data, e->text.len);
-    for (size_t i = 0; i < e->n; i++) {
-        out[i] = at;
-        at += strlen(at) + 1;
-    }
-    out[e->n] = NULL;
-    return out;
-}
-
 void exec_env_init(struct exec_env *e)
 {
     *e = (struct exec_env){.n = 0};
@@ -48,9 +35,13 @@ void exec_env_init(struct exec_env *e)
 
 char **exec_env_finish(struct exec_env *e)
 {
-    char **out = NULL;
-    if (!e->text.failed)
-        out = build_array(e);
+    char **out = xmalloc((e->n + 1) * sizeof(*out) + e->text.len);
+    char *at = memcpy(out + e->n + 1, e->text.data, e->text.len);
+    for (size_t i = 0; i < e->n; i++) {
+        out[i] = at;
+        at += strlen(at) + 1;
+    }
+    out[e->n] = NULL;
     buf_fini(&e->text);
     return out;
 }

@@ -17,8 +17,7 @@ void exec_env_init(struct exec_env *e);
 void exec_env_put(struct exec_env *e, const char *name, const char *suffix, const char *value);
 /* Adds a variable with a decimal value. `suffix` is appended to `name` in upper case, with '-' replaced by '_'. */
 void exec_env_put_number(struct exec_env *e, const char *name, const char *suffix, uint64_t number);
-/* Releases `e` and returns an array for execve, as one block that the caller frees. Returns NULL if any allocation
- * since exec_env_init has failed. */
+/* Releases `e` and returns an array for execve, as one block that the caller frees. */
 char **exec_env_finish(struct exec_env *e);
 
 #endif

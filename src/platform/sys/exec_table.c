@@ -15,7 +15,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/minmax.h"
+#include "base/xalloc.h"
 
 #define WHITESPACE " \t"
 #define GROUPS_MAX 1024
@@ -41,9 +41,7 @@ static char **split(const char *command)
 {
     size_t n = count_words(command);
     size_t at = 0;
-    char **argv = malloc((n + 1) * sizeof(*argv) + strlen(command) + 1);
-    if (argv == NULL)
-        return NULL;
+    char **argv = xmalloc((n + 1) * sizeof(*argv) + strlen(command) + 1);
     char *rest = strcpy((char *)(argv + n + 1), command);
     for (char *word = strtok_r(rest, WHITESPACE, &rest); word != NULL; word = strtok_r(NULL, WHITESPACE, &rest))
         argv[at++] = word;
@@ -51,24 +49,19 @@ static char **split(const char *command)
     return argv;
 }
 
-/* Stores the groups of user `pw` in p->groups, which it allocates. Returns 0 or ERR_NOMEM. */
-static int lookup_groups(struct program *p, const struct passwd *pw)
+/* Stores the groups of user `pw` in p->groups, which it allocates. */
+static void lookup_groups(struct program *p, const struct passwd *pw)
 {
     int n = GROUPS_MAX;
-    p->groups = malloc(GROUPS_MAX * sizeof(*p->groups));
-    if (p->groups == NULL)
-        return ERR_NOMEM;
+    p->groups = xmalloc(GROUPS_MAX * sizeof(*p->groups));
     if (getgrouplist(pw->pw_name, pw->pw_gid, p->groups, &n) < 0)
         n = GROUPS_MAX; /* Truncate the list. Linux allows more groups, but real users do not have so many. */
     p->n_groups = n;
-    gid_t *smaller = realloc(p->groups, (size_t)MAX(n, 1) * sizeof(*p->groups));
-    if (smaller != NULL)
-        p->groups = smaller;
-    return 0;
+    p->groups = xreallocarray(p->groups, (size_t)n, sizeof(*p->groups));
 }
 
-/* Records in `p` that the program must run as `pw`, unless that is the current user. Returns 0, ERR_NOMEM, or
- * ERR_BADARG if a switch is needed and this process is not root. */
+/* Records in `p` that the program must run as `pw`, unless that is the current user. Returns 0, or ERR_BADARG if a
+ * switch is needed and this process is not root. */
 static int set_user(struct program *p, const char *user, const struct passwd *pw, struct err *e)
 {
     if (pw->pw_uid == geteuid())
@@ -81,21 +74,17 @@ static int set_user(struct program *p, const char *user, const struct passwd *pw
     p->switches_user = true;
     p->uid = pw->pw_uid;
     p->gid = pw->pw_gid;
-    int rc = lookup_groups(p, pw);
-    if (rc != 0)
-        return err_set_code(e, rc);
+    lookup_groups(p, pw);
     return 0;
 }
 
-/* Looks up `user` and records in `p` that the program runs as that user. Returns 0, ERR_NOMEM, or ERR_BADARG if the
- * user is unknown or this process cannot switch to it. */
+/* Looks up `user` and records in `p` that the program runs as that user. Returns 0, ERR_NOMEM from NSS, or ERR_BADARG
+ * if the user is unknown or this process cannot switch to it. */
 static int lookup_user(struct program *p, const char *user, struct err *e)
 {
     struct passwd pw;
     struct passwd *found = NULL;
-    char *text = malloc(PASSWD_MAX);
-    if (text == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    char *text = xmalloc(PASSWD_MAX);
     int error = getpwnam_r(user, &pw, text, PASSWD_MAX, &found);
     int rc;
     if (error == ENOMEM)
@@ -112,8 +101,6 @@ int program_init(struct program *p, const struct config_script *from, struct err
 {
     *p = (struct program){.timeout_ms = from->timeout_ms, .argv = split(from->command)};
     memcpy(p->name, from->name, sizeof(p->name));
-    if (p->argv == NULL)
-        return err_set_code(e, ERR_NOMEM);
     if (from->user == NULL)
         return 0;
     return lookup_user(p, from->user, e);
@@ -127,9 +114,7 @@ void program_fini(struct program *p)
 
 int program_table_new(const struct config_script *scripts, size_t n, struct program_table **out, struct err *e)
 {
-    struct program_table *t = calloc(1, sizeof(*t) + n * sizeof(t->items[0]));
-    if (t == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct program_table *t = xcalloc(1, sizeof(*t) + n * sizeof(t->items[0]));
     int rc = 0;
     while (rc == 0 && t->n < n) {
         rc = program_init(&t->items[t->n], &scripts[t->n], e);

@@ -26,8 +26,8 @@ struct program {
     uint32_t timeout_ms;   /* maximum run time; a health check may set a shorter one */
 };
 
-/* Splits the command and looks up the user, which may block on NSS. Returns 0, ERR_NOMEM, or ERR_BADARG if the user
- * does not exist or this process cannot switch to it. The message names the script. */
+/* Splits the command and looks up the user, which may block on NSS. Returns 0, ERR_NOMEM from NSS, or ERR_BADARG if the
+ * user does not exist or this process cannot switch to it. The message names the script. */
 int program_init(struct program *p, const struct config_script *from, struct err *e) MUST_CHECK;
 void program_fini(struct program *p); /* also safe after a failed program_init, or on a zeroed struct */
 

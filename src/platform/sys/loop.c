@@ -13,6 +13,7 @@
 #include "base/list.h"
 #include "base/log.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 
 #define SLEEP_MAX_MS      (LEASE_CLOCK_STEP_MS * 9 / 10)
 #define MINUTE_MS         60000
@@ -165,11 +166,9 @@ static void on_wake(struct ev_loop *loop, struct ev_async *wake, int events)
     /* The wakeup only interrupts the poll; on_prepare does the work. */
 }
 
-int main_loop_new(struct ev_loop *loop, const struct main_loop_callbacks *callbacks, struct main_loop **out)
+struct main_loop *main_loop_new(struct ev_loop *loop, const struct main_loop_callbacks *callbacks)
 {
-    struct main_loop *t = calloc(1, sizeof(*t));
-    if (t == NULL)
-        return ERR_NOMEM;
+    struct main_loop *t = xcalloc(1, sizeof(*t));
     t->loop = loop;
     t->callbacks = *callbacks;
     for (int kind = 0; kind < N_SLICES_KINDS; kind++)
@@ -187,8 +186,7 @@ int main_loop_new(struct ev_loop *loop, const struct main_loop_callbacks *callba
     ev_timer_init(&t->timer, on_timer, 0, 0);
     ev_async_init(&t->wake, on_wake);
     ev_async_start(loop, &t->wake);
-    *out = t;
-    return 0;
+    return t;
 }
 
 void main_loop_free(struct main_loop *t)

@@ -13,7 +13,6 @@
 #include <ev.h>
 
 #include "base/clock.h"
-#include "base/err.h"
 #include "platform/sys/slices.h"
 
 struct main_loop;
@@ -31,8 +30,8 @@ struct main_loop_callbacks {
 /* Each kind has its own budget, so that a flood of one kind does not starve the others. */
 enum slices_kind { SLICES_HANDSHAKE, SLICES_REQUEST, SLICES_OUTPUT, N_SLICES_KINDS };
 
-/* Attaches the callbacks, which are copied, to `loop`. Returns 0 or ERR_NOMEM. */
-int main_loop_new(struct ev_loop *loop, const struct main_loop_callbacks *callbacks, struct main_loop **out) MUST_CHECK;
+/* Attaches the callbacks, which are copied, to `loop`. */
+struct main_loop *main_loop_new(struct ev_loop *loop, const struct main_loop_callbacks *callbacks);
 void main_loop_free(struct main_loop *t); /* accepts NULL */
 /* Reads the clocks and starts an iteration. Call before ev_run, so that the first iteration has the current time. */
 void main_loop_begin(struct main_loop *t);

@@ -33,8 +33,7 @@ static int load_fd(int fd, const char *path, const char *option, size_t max, cha
         return err_set(e, ERR_BADARG, "%s %s is accessible to other users; run chmod 0640 %s", option, path, path);
     struct buf text;
     buf_init(&text, max);
-    if (buf_reserve(&text, max) == NULL) /* A buffer that grows would leave copies of the secret in the heap. */
-        return err_set_code(e, ERR_NOMEM);
+    buf_reserve(&text, max); /* A buffer that grows would leave copies of the secret in the heap. */
     int rc = file_read_fd(fd, &text);
     text.data[text.len] = '\0'; /* A buffer always has a spare byte. */
     if (rc == 0) {

@@ -131,7 +131,7 @@ static void configure_registry(struct server *s, const struct config *c, const s
          0);
     core_effects(s->core, &x, s->time);
     const char *const *reserved = (const char *const *)zones->reserved;
-    must(registry_reserve(s->registry, reserved, zones->n_reserved, s->time->now_ms, &x) == 0);
+    registry_reserve(s->registry, reserved, zones->n_reserved, s->time->now_ms, &x);
     core_effects(s->core, &x, s->time);
     effects_fini(&x);
     free(sections);
@@ -149,7 +149,7 @@ static void configure_publisher(struct server *s, const struct config *c, const 
         .n_services = c->n_services,
         .regions = {.regions = c->regions, .n = c->n_regions, .threshold = (uint8_t)c->dns.region_threshold},
     };
-    must(publish_configure(s->publisher, &options, s->time->now_ms) == 0);
+    publish_configure(s->publisher, &options, s->time->now_ms);
 }
 
 static void apply_config(struct server *s, const char *text)
@@ -212,7 +212,7 @@ static int prepare_shared(void *arg, const struct shared_request *q, const char 
     if (rc == 0)
         rc = parse_config("", shared, &config, e);
     if (rc == 0) {
-        must(shared_set_authors(shared, NULL, q->token) == 0);
+        shared_set_authors(shared, NULL, q->token);
         buf_reset(&s->shared_text);
         buf_printf(&s->shared_text, SHARED_CONFIG_HEADER "1" SHARED_CONFIG_TIME "%" PRIu64 "\n", s->time->wall_us);
         shared_write(shared, SHARED_FORM_STORED, &s->shared_text);
@@ -245,7 +245,7 @@ void server_login(struct server *s, const char *secret, const char *address)
     if (s->admin_token != NULL) {
         printf("AUTH %s\n", secret);
         access_tokens_free(s->tokens);
-        must(access_tokens_merge(s->admin_token, s->registry, FALLBACK_NOTHING, &s->tokens) == 0);
+        s->tokens = access_tokens_merge(s->admin_token, s->registry, FALLBACK_NOTHING);
     }
     s->secret = secret;
     s->http.server.tokens = s->tokens;

@@ -226,12 +226,11 @@ static void import_from_consul(struct server *s, struct choices *c, struct buf *
 {
     const struct import_sink sink = {
         .arg = s, .add = on_consul_add, .report = on_consul_report, .wake = on_consul_wake};
-    struct consul_source *source;
     struct err e;
     size_t at = 0;
     spell(c, s->registry, consul_listing, text);
     print_comment("import from Consul", buf_cstr(text));
-    must(consul_source_new(&sink, s->publisher, 1, &source) == 0);
+    struct consul_source *source = consul_source_new(&sink, s->publisher, 1);
     while (consul_source_apply(source, buf_cstr(text), text->len, &at, &e) == ERR_MORE)
         continue;
     consul_source_free(source);

@@ -44,11 +44,7 @@ static size_t apply_effects(struct dns_fixture *s)
             break;
         case EFFECT_CHANGE:
         case EFFECT_LEASE:
-            if (s->fail_effects_at != 0)
-                s->heap->fail_at(s->fail_effects_at - 1);
             publish_effect(s->publisher, x);
-            if (s->fail_effects_at != 0)
-                s->heap->reset();
             if (x->type == EFFECT_CHANGE && s->change != NULL)
                 s->change(s->change_arg, &x->u.change);
             break;
@@ -80,7 +76,7 @@ static void apply_and_commit(struct dns_fixture *s)
             break;
         const struct store_update update = {.kind = UPDATE_DONE, .ticket = tickets[done++]};
         struct event ev = {.type = EVENT_STORE, .u.update = &update};
-        CHECK(registry_step(s->registry, &ev, s->now_ms, &s->effects) == 0);
+        registry_step(s->registry, &ev, s->now_ms, &s->effects);
     }
     free(tickets);
 }
@@ -88,7 +84,7 @@ static void apply_and_commit(struct dns_fixture *s)
 void dns_fixture_event(struct dns_fixture *s, struct event *ev)
 {
     ev->request = 1;
-    CHECK(registry_step(s->registry, ev, s->now_ms, &s->effects) == 0);
+    registry_step(s->registry, ev, s->now_ms, &s->effects);
     apply_and_commit(s);
 }
 
@@ -178,7 +174,7 @@ void dns_fixture_policy(struct dns_fixture *s, const struct service_policy *defa
 
 void dns_fixture_reserve(struct dns_fixture *s, const char *const *names, size_t n)
 {
-    CHECK(registry_reserve(s->registry, names, n, s->now_ms, &s->effects) == 0);
+    registry_reserve(s->registry, names, n, s->now_ms, &s->effects);
     apply_and_commit(s);
 }
 
@@ -198,7 +194,7 @@ static struct zone *parse_zone(const char *text, const struct dns_name *apex)
     return z;
 }
 
-int dns_fixture_configure(struct dns_fixture *s, const struct dns_fixture_options *o)
+void dns_fixture_configure(struct dns_fixture *s, const struct dns_fixture_options *o)
 {
     static const uint8_t ns_v4[1][4] = {{192, 0, 2, 53}};
     static const uint8_t ns_v6[1][16] = {{0x20, 1, 0xd, 0xb8, [15] = 0x53}};
@@ -235,19 +231,11 @@ int dns_fixture_configure(struct dns_fixture *s, const struct dns_fixture_option
         .failover = {o->failover},
         .has_failover = o->failover != 0,
     };
-    if (s->fail_configure_at != 0)
-        s->heap->fail_at(s->fail_configure_at - 1);
-    int rc = publish_configure(s->publisher, &po, s->now_ms);
-    if (s->fail_configure_at != 0 && !s->heap->reset())
-        s->fail_configure_at = 0;
+    publish_configure(s->publisher, &po, s->now_ms);
     for (size_t i = 0; i < DNS_FIXTURE_DOMAINS; i++) {
-        struct zone **unused = rc == 0 ? &s->zones[i] : &zones[i];
-        zone_free(*unused);
-        *unused = NULL;
-        if (rc == 0)
-            s->zones[i] = zones[i];
+        zone_free(s->zones[i]);
+        s->zones[i] = zones[i];
     }
-    return rc;
 }
 
 void dns_fixture_init(struct dns_fixture *s, const struct dns_fixture_options *o)
@@ -256,10 +244,10 @@ void dns_fixture_init(struct dns_fixture *s, const struct dns_fixture_options *o
     s->now_ms = DNS_FIXTURE_START_MS;
     effects_init(&s->effects);
     const struct service_policy *policy = o->policy.ttl_s != 0 ? &o->policy : &default_policy;
-    CHECK(registry_new(&registry_defaults, policy, 1000, 42, s->now_ms, &s->registry) == 0);
-    CHECK(answer_db_new(2, 4711, &s->answer_db) == 0);
-    CHECK(publisher_new(s->answer_db, s->registry, &s->publisher) == 0);
-    CHECK(dns_fixture_configure(s, o) == 0);
+    s->registry = registry_new(&registry_defaults, policy, 1000, 42, s->now_ms);
+    s->answer_db = answer_db_new(2, 4711);
+    s->publisher = publisher_new(s->answer_db, s->registry);
+    dns_fixture_configure(s, o);
     CHECK(dns_fixture_flush(s) == 0);
 }
 

@@ -49,12 +49,6 @@ struct test_instance {
     struct region_input region_addresses[4]; /* Per-region addresses (the ADDR option of REGISTER). */
 };
 
-/* Pointers to heap_fail_at and heap_reset. Only test programs that link heap.c can supply them. */
-struct dns_fixture_heap {
-    void (*fail_at)(unsigned n);
-    bool (*reset)(void);
-};
-
 struct dns_fixture {
     struct answer_db *answer_db;
     struct registry *registry;
@@ -65,18 +59,13 @@ struct dns_fixture {
     int code;                                                   /* Result code of the registry's latest reply. */
     void (*change)(void *arg, const struct registry_change *x); /* Optional callback for each EFFECT_CHANGE. */
     void *change_arg;
-    /* Allocation failure injection; requires `heap`. The n-th allocation (counted from 1) fails while an effect is
-     * published or the publisher is configured; 0 disables this. fail_configure_at is reset to 0 if configuring made
-     * fewer allocations. */
-    const struct dns_fixture_heap *heap;
-    unsigned fail_effects_at, fail_configure_at;
     uint8_t packet[DNS_TCP_MAX];
 };
 
 void dns_fixture_init(struct dns_fixture *s, const struct dns_fixture_options *o);
 void dns_fixture_fini(struct dns_fixture *s);
-/* Reconfigures the publisher, as a reload does. Returns the result of publish_configure. */
-int dns_fixture_configure(struct dns_fixture *s, const struct dns_fixture_options *o);
+/* Reconfigures the publisher, as a reload does. */
+void dns_fixture_configure(struct dns_fixture *s, const struct dns_fixture_options *o);
 /* Submits an event to the registry and applies all resulting effects. */
 void dns_fixture_event(struct dns_fixture *s, struct event *ev);
 void dns_fixture_add(struct dns_fixture *s, const char *service, const struct test_instance *i);

@@ -6,6 +6,7 @@
 
 #include "base/array.h"
 #include "base/must.h"
+#include "base/xalloc.h"
 #include "base/text/ascii.h"
 #include "api/http/cache.h"
 #include "api/http/consul/ids.h"
@@ -61,18 +62,18 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
                                            .max_instances = 20000,
                                            .expiry_slice = 1000};
     w->time = (struct loop_time){.now_ms = 1000, .mono_ms = 1000, .wall_us = 1700000000000000};
-    must(registry_new(&w->options, &policy, START_REVISION, 1, w->time.now_ms, &w->registry) == 0);
-    must(answer_db_new(1, 1, &w->answer_db) == 0);
-    must(publisher_new(w->answer_db, w->registry, &w->publisher) == 0);
+    w->registry = registry_new(&w->options, &policy, START_REVISION, 1, w->time.now_ms);
+    w->answer_db = answer_db_new(1, 1);
+    w->publisher = publisher_new(w->answer_db, w->registry);
     struct publish_domain domain = {.zone = NULL};
     must(dns_name_parse("service.local", &domain.apex, NULL) == 0);
     const struct publish_options names = {
         .domains = &domain, .n_domains = 1, .negative_ttl_s = 5, .ttl_min_s = 1, .ttl_s = 5};
-    must(publish_configure(w->publisher, &names, w->time.now_ms) == 0);
+    publish_configure(w->publisher, &names, w->time.now_ms);
     must(store_memory.open(NULL, NULL, NULL, &w->store, &e) == 0);
-    must(health_new(16, 1, w->time.now_ms, &w->health) == 0);
-    must(changelog_new(8, registry_revision(w->registry), &w->changelog) == 0);
-    must(alert_tracker_new(8, 1, w->registry, &w->alert_events) == 0);
+    w->health = health_new(16, 1, w->time.now_ms);
+    w->changelog = changelog_new(8, registry_revision(w->registry));
+    w->alert_events = alert_tracker_new(8, 1, w->registry);
     list_init(&w->querylog.readers);
     struct core_deps deps = {.registry = w->registry,
                              .publisher = w->publisher,
@@ -80,7 +81,7 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
                              .changelog = w->changelog,
                              .store_vtable = &store_memory,
                              .store = w->store};
-    must(core_new(&deps, &callbacks, &w->core) == 0);
+    w->core = core_new(&deps, &callbacks);
     core_add_reply_handler(w->core, on_reply, w);
     if (tokens != NULL) {
         struct access_sources from = {.path = "tokens", .text = tokens, .len = strlen(tokens), .anonymous = "read=web"};
@@ -97,7 +98,7 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
                                      .node_address = "10.1.1.1",
                                      .catalog_revision = START_REVISION,
                                      .removal_revision = START_REVISION};
-    must(http_ids_new(w->registry, 1, &w->server.ids) == 0);
+    w->server.ids = http_ids_new(w->registry, 1);
     w->server.cache = http_cache_new(1);
     must(w->server.cache != NULL);
     buf_init(&w->body, 0);
@@ -196,19 +197,16 @@ int http_fetch_as(struct http_fixture *w, const char *token, const char *line, c
     request.origin = w->origin;
     struct http_call call = {.server = &w->server, .request = &request};
     const char *space = strchr(line, ' ');
-    char *target = malloc(strlen(line) + 1);
+    char *target = xstrdup(space != NULL ? space + 1 : "");
     http_response_unref(w->reply);
     w->reply = NULL;
     w->text = "";
     buf_reset(&w->body);
-    if (target == NULL)
-        return 0;
-    strcpy(target, space != NULL ? space + 1 : "");
     if (http_target_parse(target, &request.target) != 0)
         (void)http_fail(&call, 400, "target");
     else if (http_call_begin(&call, &w->server, &request))
         run_handler(w, &call);
-    if (call.response != NULL && !call.response->body.failed && !w->body.failed) {
+    if (!call.response->body.failed && !w->body.failed) {
         w->reply = http_response_ref(call.response);
         w->text = call.stream != NULL ? buf_cstr(&w->body) : buf_cstr(&w->reply->body);
     }

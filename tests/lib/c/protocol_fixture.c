@@ -113,22 +113,22 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
     memset(w, 0, sizeof(*w));
     w->options = defaults;
     w->time = (struct loop_time){.now_ms = 1000, .mono_ms = 1000, .wall_us = 1700000000000000};
-    must(registry_new(&w->options, &policy, START_REVISION, 1, w->time.now_ms, &w->registry) == 0);
-    must(answer_db_new(1, 1, &w->answer_db) == 0);
-    must(publisher_new(w->answer_db, w->registry, &w->publisher) == 0);
+    w->registry = registry_new(&w->options, &policy, START_REVISION, 1, w->time.now_ms);
+    w->answer_db = answer_db_new(1, 1);
+    w->publisher = publisher_new(w->answer_db, w->registry);
     struct publish_domain domain = {.zone = NULL};
     must(dns_name_parse("service.local", &domain.apex, NULL) == 0);
     const struct publish_options names = {
         .domains = &domain, .n_domains = 1, .negative_ttl_s = 5, .ttl_min_s = 1, .ttl_s = 5};
-    must(publish_configure(w->publisher, &names, w->time.now_ms) == 0);
+    publish_configure(w->publisher, &names, w->time.now_ms);
     must(store_memory.open(NULL, NULL, NULL, &w->store, &e) == 0);
-    must(health_new(16, 1, w->time.now_ms, &w->health) == 0);
-    must(host_cache_new(1, w->time.mono_ms, &w->host_cache) == 0);
-    must(host_instances_new(w->host_cache, w->publisher, w->registry, 1, &w->host_instances) == 0);
-    must(changelog_new(PROTOCOL_FIXTURE_HISTORY, registry_revision(w->registry), &w->changelog) == 0);
-    must(alert_tracker_new(PROTOCOL_FIXTURE_HISTORY, 1, w->registry, &w->alert_events) == 0);
+    w->health = health_new(16, 1, w->time.now_ms);
+    w->host_cache = host_cache_new(1, w->time.mono_ms);
+    w->host_instances = host_instances_new(w->host_cache, w->publisher, w->registry, 1);
+    w->changelog = changelog_new(PROTOCOL_FIXTURE_HISTORY, registry_revision(w->registry));
+    w->alert_events = alert_tracker_new(PROTOCOL_FIXTURE_HISTORY, 1, w->registry);
     list_init(&w->querylog.readers);
-    must(notify_new(&notify_callbacks, w->alert_events, "test", &w->notify) == 0);
+    w->notify = notify_new(&notify_callbacks, w->alert_events, "test");
     struct core_deps deps = {.registry = w->registry,
                              .publisher = w->publisher,
                              .health = w->health,
@@ -136,7 +136,7 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
                              .changelog = w->changelog,
                              .store_vtable = &store_memory,
                              .store = w->store};
-    must(core_new(&deps, &callbacks, &w->core) == 0);
+    w->core = core_new(&deps, &callbacks);
     core_add_reply_handler(w->core, on_reply, w);
     must(password == NULL || access_tokens_new(&(struct access_sources){.password = password}, &w->tokens, NULL) == 0);
     w->server = (struct command_server){.registry = w->registry,
@@ -203,7 +203,7 @@ static void write_error_reply(struct protocol_fixture *w, const struct err *e)
     buf_init(&queued, 0);
     out.out = &queued;
     resp_error(&out, err_prefix(e->code), e->text);
-    must(reply_fifo_push_ready(&w->pending_replies, queued.data, queued.len) == 0);
+    reply_fifo_push_ready(&w->pending_replies, queued.data, queued.len);
     buf_fini(&queued);
 }
 
@@ -222,12 +222,13 @@ static void run_command(struct protocol_fixture *w, const struct command *cmd)
     outcome = command_run(cmd, &call);
     if (outcome == COMMAND_EVENT) {
         seq = (uint32_t)call.event.request;
-        must(call.event.is_proxied || reply_fifo_push(&w->pending_replies, call.event.type, &seq) == 0);
+        if (!call.event.is_proxied)
+            seq = reply_fifo_push(&w->pending_replies, call.event.type);
         call.event.request = w->client.id << REPLY_SEQ_BITS | seq;
         core_event(w->core, &call.event, &w->time);
         command_event_release(&call.event);
     } else if (!is_direct) {
-        must(reply_fifo_push_ready(&w->pending_replies, queued.data, queued.len) == 0);
+        reply_fifo_push_ready(&w->pending_replies, queued.data, queued.len);
     }
     w->is_closed |= outcome == COMMAND_CLOSE;
     buf_fini(&queued);

@@ -10,7 +10,6 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "base/text/cstr.h"
-#include "tests/lib/c/heap.h"
 #include "tests/lib/c/sample_result.h"
 
 #define FIRST_REVISION 100
@@ -197,51 +196,16 @@ void script_flush_effects(struct registry_fixture *w)
 
 /* ── registry steps ── */
 
-/* Repeats a registry step with the n-th allocation failing, for n = 0, 1, ..., until it succeeds. Verifies that a step
- * that returns ERR_NOMEM leaves the registry unchanged. */
-static int step_with_oom(struct registry_fixture *w, const struct event *ev)
-{
-    struct buf before, after;
-    buf_init(&before, 0);
-    buf_init(&after, 0);
-    registry_fixture_dump(w, &before);
-    int rc;
-    for (unsigned n = 0;; n++) {
-        effects_fini(&w->effects); /* Free the list, so that failure to grow it is tested too. */
-        heap_fail_at(n);
-        rc = registry_step(w->registry, ev, w->now_ms, &w->effects);
-        bool has_failed = heap_reset();
-        if (rc == 0)
-            break;
-        must(rc == ERR_NOMEM && has_failed && w->effects.n == 0);
-        w->n_failures++;
-        buf_reset(&after);
-        registry_fixture_dump(w, &after);
-        if (strcmp(buf_cstr(&before), buf_cstr(&after)) != 0)
-            fprintf(stderr, "a step of type %d that ran out of memory changed\n%sto\n%s", (int)ev->type,
-                    buf_cstr(&before), buf_cstr(&after));
-        must(strcmp(buf_cstr(&before), buf_cstr(&after)) == 0);
-    }
-    buf_fini(&before);
-    buf_fini(&after);
-    return rc;
-}
-
 void script_step(struct registry_fixture *w, const struct event *ev)
 {
-    int rc = w->injects_oom ? step_with_oom(w, ev) : registry_step(w->registry, ev, w->now_ms, &w->effects);
-    must(rc == 0);
+    registry_step(w->registry, ev, w->now_ms, &w->effects);
     script_flush_effects(w);
-    rc = overrides_apply(w->registry, NULL, &w->effects); /* as the core does in each iteration */
-    must(rc == 0);
+    overrides_apply(w->registry, NULL, &w->effects); /* as the core does in each iteration */
     script_flush_effects(w);
 }
 
 static void complete(struct registry_fixture *w, enum store_update_kind kind)
 {
-    /* A queued request ran out of memory, so there is one store operation fewer than the script expects. */
-    if (w->n_ops == 0 && w->injects_oom)
-        return;
     must(w->n_ops > 0);
     struct store_update update = {.kind = kind, .ticket = w->ops[0].ticket};
     const struct event ev = {.type = EVENT_STORE, .u.update = &update};
@@ -528,8 +492,7 @@ static void do_options(struct registry_fixture *w, const struct words *a)
 
 static void do_reserve(struct registry_fixture *w, const struct words *a)
 {
-    int rc = registry_reserve(w->registry, (const char *const *)a->at + 1, a->n - 1, w->now_ms, &w->effects);
-    must(rc == 0);
+    registry_reserve(w->registry, (const char *const *)a->at + 1, a->n - 1, w->now_ms, &w->effects);
     script_flush_effects(w);
 }
 
@@ -538,17 +501,9 @@ static void do_add_static(struct registry_fixture *w, const struct words *a)
 {
     struct instance_spec *d = script_spec(w, a);
     struct err e = {.code = 0};
-    int rc = ERR_NOMEM;
     must(d != NULL);
     d->lease_ms = 0;
-    for (unsigned n = 0; rc == ERR_NOMEM; n++) {
-        if (w->injects_oom)
-            heap_fail_at(n);
-        rc = registry_add_static(w->registry, a->at[1], d, script_option(a, "file", 0), w->now_ms, &w->effects, &e);
-        w->n_failures += rc == ERR_NOMEM;
-        must(rc != ERR_NOMEM || (w->injects_oom && heap_reset() && w->effects.n == 0));
-    }
-    (void)heap_reset();
+    int rc = registry_add_static(w->registry, a->at[1], d, script_option(a, "file", 0), w->now_ms, &w->effects, &e);
     if (rc != 0)
         buf_printf(&w->out, "             -%s %s\n", err_prefix(rc), e.text);
     script_flush_effects(w);
@@ -557,15 +512,7 @@ static void do_add_static(struct registry_fixture *w, const struct words *a)
 
 static void do_remove_static(struct registry_fixture *w, const struct words *a)
 {
-    int rc = ERR_NOMEM;
-    for (unsigned n = 0; rc == ERR_NOMEM; n++) {
-        if (w->injects_oom)
-            heap_fail_at(n);
-        rc = registry_remove_static(w->registry, a->at[1], a->at[2], w->now_ms, &w->effects);
-        must(rc != ERR_NOMEM || (w->injects_oom && heap_reset() && w->effects.n == 0));
-    }
-    (void)heap_reset();
-    must(rc == 0);
+    registry_remove_static(w->registry, a->at[1], a->at[2], w->now_ms, &w->effects);
     script_flush_effects(w);
 }
 
@@ -665,8 +612,7 @@ void registry_fixture_init(struct registry_fixture *w)
     };
     effects_init(&w->effects);
     buf_init(&w->out, 0);
-    int rc = registry_new(&w->options, &w->policy, FIRST_REVISION, 7, 0, &w->registry);
-    must(rc == 0);
+    w->registry = registry_new(&w->options, &w->policy, FIRST_REVISION, 7, 0);
 }
 
 void registry_fixture_fini(struct registry_fixture *w)

@@ -77,10 +77,6 @@ struct registry_fixture {
         const struct registry_change *change); /* Optional; gets each registry change, as in control/core/core.h. */
     struct buf out;
     bool is_quiet;
-    /* If set, each registry step is repeated with successive allocations failing until it succeeds. Requires
-     * tests/lib/c/heap. */
-    bool injects_oom;
-    unsigned long n_failures; /* Number of registry steps that returned ERR_NOMEM. */
 };
 
 void registry_fixture_init(struct registry_fixture *w);

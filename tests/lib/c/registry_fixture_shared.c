@@ -136,8 +136,7 @@ static void do_shared(struct registry_fixture *w, const struct words *a)
     registry_free(w->registry);
     w->options.is_shared = true;
     w->options.lease_slack_ms = slack != NULL ? (uint32_t)script_ms(slack) : 0;
-    int rc = registry_new(&w->options, &w->policy, revision, 7, w->now_ms, &w->registry);
-    must(rc == 0);
+    w->registry = registry_new(&w->options, &w->policy, revision, 7, w->now_ms);
 }
 
 static const struct {

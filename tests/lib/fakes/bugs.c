@@ -47,8 +47,8 @@ static char overflow_stack(const volatile char *outer)
     return frame[1];
 }
 
-int __wrap_member_index_add(struct member_index *index, uint32_t hash, const struct member *m,
-                            struct retire_batch *batch)
+void __wrap_member_index_add(struct member_index *index, uint32_t hash, const struct member *m,
+                             struct retire_batch *batch)
 {
     const char *id = m->spec->id;
     if (strcmp(id, "bug-abort") == 0)
@@ -63,16 +63,16 @@ int __wrap_member_index_add(struct member_index *index, uint32_t hash, const str
         (void)!write(STDERR_FILENO, "hanging\n", strlen("hanging\n"));
         sleep(600);
     }
-    return __real_member_index_add(index, hash, m, batch);
+    __real_member_index_add(index, hash, m, batch);
 }
 
-int __wrap_snapshot_publish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
-                            const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
-                            struct answer_node **node)
+struct answer_node *__wrap_snapshot_publish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+                                            const struct dns_name *name, uint8_t n_loose,
+                                            const struct node_state *state)
 {
     if (has_first_label(name->wire, "bug-flush"))
         abort();
-    return __real_snapshot_publish(db, snap, apex, name, n_loose, state, node);
+    return __real_snapshot_publish(db, snap, apex, name, n_loose, state);
 }
 
 const struct member *__wrap_lookup_instance(const struct answer_db *db, const uint8_t *labels)

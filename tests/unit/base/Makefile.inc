@@ -14,11 +14,9 @@ unit_tests += \
 	tests/unit/base/test_wheel \
 	tests/unit/base/test_xalloc
 
-tests_unit_base_test_file_SOURCES = tests/unit/base/test_file.c $(heap)
 tests_unit_base_test_file_LDADD = libbase_io.a $(LDADD)
-tests_unit_base_test_file_LDFLAGS = $(WRAP_HEAP) -Wl,--wrap=fsync
+tests_unit_base_test_file_LDFLAGS = -Wl,--wrap=fsync
 tests_unit_base_test_rcu_SOURCES = tests/unit/base/test_rcu.c $(heap) $(dns_fixture)
 tests_unit_base_test_rcu_LDFLAGS = $(WRAP_HEAP)
 tests_unit_base_test_text_LDADD = libbase_io.a $(LDADD)
-tests_unit_base_test_xalloc_SOURCES = tests/unit/base/test_xalloc.c $(heap)
-tests_unit_base_test_xalloc_LDFLAGS = $(WRAP_HEAP)
+tests_unit_base_test_xalloc_SOURCES = tests/unit/base/test_xalloc.c

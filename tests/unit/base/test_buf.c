@@ -81,7 +81,7 @@ static void limit_is_exact_and_sticky(void **state)
 static void reserve_returns_space_or_fails(void **state)
 {
     struct buf b;
-    buf_init(&b, 0);
+    buf_init(&b, 1000);
     uint8_t *to = buf_reserve(&b, 100);
     assert_non_null(to);
     memset(to, 'a', 100);

@@ -18,7 +18,6 @@
 #include <unistd.h>
 
 #include "base/io/file.h"
-#include "tests/lib/c/heap.h"
 
 static char directory[] = "/tmp/rollcall-test-XXXXXX";
 static bool is_disk_broken;
@@ -91,10 +90,6 @@ static void failed_read_sets_errno(void **state)
     assert_int_equal(file_read_line(".", line, sizeof(line)), ERR_IO);
     assert_int_equal(errno, EISDIR);
     assert_string_equal(line, "");
-    put("text");
-    heap_fail_at(0);
-    assert_int_equal(file_read("file", &text), ERR_NOMEM);
-    assert_int_equal(errno, ENOMEM);
 }
 
 static void start_and_line_are_truncated(void **state)

@@ -11,7 +11,6 @@
 #include "base/must.h"
 #include "model/registry/registry.h"
 #include "model/spec/spec.h"
-#include "tests/lib/c/heap.h"
 
 #define BOOT_MS 1000
 #define WALL_US UINT64_C(1700000000000000)
@@ -107,12 +106,10 @@ static uint64_t submit(struct host *h, struct store_op *op)
     op->base = k != NULL ? k->revision : 0;
     must(op->ticket < sizeof(h->submitted) / sizeof(h->submitted[0]));
     (void)snprintf(h->submitted[op->ticket], sizeof(h->submitted[0]), "%s/%s", op->service, op->id);
-    heap_resume();
     int rc = store_cluster.submit(cluster_store(h->cluster), op);
-    heap_suspend();
-    must(rc == 0 || rc == ERR_NOMEM);
+    must(rc == 0);
     vtimer_arm(&h->tick, 0);
-    return rc == 0 ? op->ticket : 0;
+    return op->ticket;
 }
 
 uint64_t host_put(struct host *h, const char *service, const char *id, const char *address)
@@ -205,15 +202,10 @@ static void on_tick(struct vtimer *t)
     struct host *h = CONTAINER_OF(t, struct host, tick);
     struct store_update update[4];
     uint64_t now_ms = h->boot_ms + t->time->now_us / 1000;
-    heap_resume();
     cluster_begin(h->cluster, now_ms, WALL_US + t->time->now_us);
-    for (size_t n; (n = store_cluster.poll(cluster_store(h->cluster), update, 4)) > 0;) {
-        heap_suspend();
+    for (size_t n; (n = store_cluster.poll(cluster_store(h->cluster), update, 4)) > 0;)
         for (size_t i = 0; i < n; i++)
             handle_update(h, &update[i]);
-        heap_resume();
-    }
-    heap_suspend();
     uint64_t next_ms = cluster_next_ms(h->cluster);
     if (!vtimer_is_armed(t))
         vtimer_arm(t, next_ms > now_ms ? (next_ms - now_ms < 900 ? next_ms - now_ms : 900) * 1000 : 0);
@@ -236,21 +228,18 @@ static void on_log(void *arg, int level, const char *event, const char *subject,
 
 /* ── Key-value state ── */
 
-static int on_kv(void *arg, const char *key, const void *value, size_t len)
+static void on_kv(void *arg, const char *key, const void *value, size_t len)
 {
     struct host *h = arg;
     int rc = kv_set(&h->received_kv, key, value, len);
-    if (rc == 0 && len == 0)
+    must(rc == 0);
+    if (len == 0)
         kv_remove(&h->received_kv, kv_find(&h->received_kv, key));
-    return rc;
 }
 
 int host_set_kv(struct host *h, const char *key, const char *value)
 {
-    heap_resume();
-    int rc = store_cluster.kv_put(cluster_store(h->cluster), key, value, strlen(value));
-    heap_suspend();
-    return rc;
+    return store_cluster.kv_put(cluster_store(h->cluster), key, value, strlen(value));
 }
 
 static int list_value(void *arg, const char *key, const void *value, size_t len)
@@ -324,9 +313,7 @@ void host_start(struct host *h, struct cluster_fixture *b, const char *name)
     buf_init(&h->trace, 0);
     vhost_init(&h->vhost);
     vtimer_init(&h->tick, &b->time, &h->vhost, on_tick);
-    heap_suspend();
     h->etcd = etcd_model_connect(b->etcd, &h->vhost);
-    etcd_shim_init(&h->shim, h->etcd);
     struct rng process = {.state = 77 + (uint64_t)name[0] + b->time.now_us};
     uint64_t high = rng_u64(&process);
     uint64_t low = rng_u64(&process);
@@ -342,7 +329,7 @@ void host_start(struct host *h, struct cluster_fixture *b, const char *name)
                                       .imbalance = 100,
                                       .token_bits = {high, low},
                                       .seed = process.state};
-    const struct cluster_deps deps = {.etcd = &h->shim.etcd,
+    const struct cluster_deps deps = {.etcd = h->etcd,
                                       .peers = &h->peers,
                                       .wake = on_wake,
                                       .wake_arg = h,

@@ -11,7 +11,6 @@
 #include "base/buf.h"
 #include "cluster/cluster.h"
 #include "tests/lib/fakes/etcd_model.h"
-#include "tests/unit/cluster/etcd_shim.h"
 
 #define HOST_TRACKED_MAX 1200 /* Maximum number of instances that a host tracks. */
 
@@ -34,7 +33,6 @@ struct host {
     struct vhost vhost;
     struct vtimer tick;
     struct etcd *etcd;
-    struct etcd_shim shim; /* Confines injected allocation failures (tests/lib/c/heap.h) to the node. */
     struct cluster *cluster;
     uint64_t tickets, n_done, n_replicated, n_unknown;
     uint64_t n_logged;        /* Number of log lines written. */
@@ -56,7 +54,7 @@ void cluster_fixture_run(struct cluster_fixture *b, uint64_t ms);
 void host_start(struct host *h, struct cluster_fixture *b, const char *name);
 void host_kill(struct host *h);         /* Frees the node without leaving the cluster, as in a crash. */
 const char *host_trace(struct host *h); /* Returns the updates recorded since the last call. */
-/* Each function submits a store operation and returns its ticket, or 0 if the node ran out of memory. */
+/* Each function submits a store operation and returns its ticket. */
 uint64_t host_put(struct host *h, const char *service, const char *id, const char *address);
 uint64_t host_delete(struct host *h, const char *service, const char *id, uint64_t hold_ms);
 uint64_t host_submit(struct host *h, enum store_op_kind kind, const char *service, const char *id);

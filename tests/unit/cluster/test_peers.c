@@ -97,9 +97,9 @@ static int setup(void **state)
     n_connects = 0;
     connect_error = 0;
     n_blocks_before = heap_live();
-    return peers_new(
-        &(struct peers_options){.tls = no_tls, .loop = loop, .time = &now, .node = "a", .verify_token = knows_token},
-        &peers);
+    peers = peers_new(
+        &(struct peers_options){.tls = no_tls, .loop = loop, .time = &now, .node = "a", .verify_token = knows_token});
+    return 0;
 }
 
 static int teardown(void **state)

@@ -11,7 +11,6 @@
 
 #include "cluster/store/record.h"
 #include "model/registry/registry.h"
-#include "tests/lib/c/heap.h"
 
 #define WALL_MS UINT64_C(1700000000000)
 
@@ -249,33 +248,6 @@ static void invalid_values_are_rejected(void **state)
     assert_int_equal(record_read(&reader, "web/x", "service web\0", 12, &r, NULL), ERR_FORMAT);
 }
 
-static void allocation_failure_does_not_leak(void **state)
-{
-    (void)state;
-    struct instance_spec *d = make_spec(true);
-    struct buf value;
-    struct record r;
-    encode(&(struct store_op){.kind = STORE_PUT, .service = "web", .id = "api-1", .spec = d, .state = STATE_PASSING},
-           &value);
-    const char *text = buf_cstr(&value);
-    record_reader_fini(&reader);
-    long before = heap_live();
-    for (unsigned n = 0;; n++) {
-        record_reader_fini(&reader);
-        heap_fail_at(n);
-        int rc = decode("web/api-1", text, &r, NULL);
-        if (!heap_reset())
-            break;
-        assert_int_equal(rc, ERR_NOMEM);
-        assert_null(r.spec);
-    }
-    spec_unref(r.spec);
-    record_reader_fini(&reader);
-    assert_int_equal(heap_live(), before);
-    buf_fini(&value);
-    spec_unref(d);
-}
-
 static int free_reader(void **state)
 {
     (void)state;
@@ -295,7 +267,6 @@ int main(void)
         cmocka_unit_test(blocked_id_round_trips),
         cmocka_unit_test(unknown_fields_are_ignored),
         cmocka_unit_test(invalid_values_are_rejected),
-        cmocka_unit_test(allocation_failure_does_not_leak),
     };
     return cmocka_run_group_tests(tests, NULL, free_reader);
 }

@@ -128,7 +128,8 @@ static int setup(void **state)
     dns_fixture_init(&fixture, &(struct dns_fixture_options){0});
     dns_fixture_add(&fixture, "web", &(struct test_instance){.id = "a", .address = "10.0.0.1"});
     dns_fixture_flush(&fixture);
-    return rrl_new(4711, &limited, &rrl);
+    rrl = rrl_new(4711, &limited);
+    return 0;
 }
 
 static int teardown(void **state)

@@ -386,6 +386,32 @@ static void rrset_size_is_limited(void **state)
     free(text);
 }
 
+static void types_of_a_name_are_limited(void **state)
+{
+    static const struct {
+        const char *owner;
+        unsigned n_types;
+        const char *error;
+    } rows[] = {
+        {"a", ZONE_TYPES_MAX, ""},
+        {"a", ZONE_TYPES_MAX + 1, "z:66: 'a.service.local.' has more than 64 record types"},
+        {"@", ZONE_TYPES_MAX - 2, ""}, /* SOA and NS count once, whether or not the file has them. */
+        {"@", ZONE_TYPES_MAX - 1, "z:64: 'service.local.' has more than 64 record types"},
+    };
+    for (size_t k = 0; k < sizeof(rows) / sizeof(rows[0]); k++) {
+        struct buf text = {0};
+        buf_puts(&text, "@ NS ns\n");
+        for (unsigned i = 0; i < rows[k].n_types; i++)
+            buf_printf(&text, "%s TYPE%u \\# 1 00\n", rows[k].owner, 65280 + i);
+        struct zone *z = NULL;
+        struct err e = {.text = ""};
+        assert_int_equal(parse(buf_cstr(&text), &z, &e), rows[k].error[0] == '\0' ? 0 : ERR_FORMAT);
+        assert_string_equal(e.text, rows[k].error);
+        zone_free(z);
+        buf_fini(&text);
+    }
+}
+
 static void large_zone_parses_quickly(void **state)
 {
     enum { N = 20000 };
@@ -448,6 +474,7 @@ int main(void)
         cmocka_unit_test(errors_handle_long_names_and_paths),
         cmocka_unit_test(record_size_is_limited),
         cmocka_unit_test(rrset_size_is_limited),
+        cmocka_unit_test(types_of_a_name_are_limited),
         cmocka_unit_test(large_zone_parses_quickly),
         cmocka_unit_test(files_load_or_report_io_errors),
         cmocka_unit_test(records_outside_the_zone_are_skipped_and_counted),

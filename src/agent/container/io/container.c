@@ -128,7 +128,7 @@ static void put(struct container *c, struct lifecycle_verdict verdict, const cha
     const char *address = verdict.omits_ipv4 ? t->probe_ipv6 : t->probe_address;
     struct instance_spec *narrowed = NULL;
     if (verdict.omits_ipv4 || verdict.omits_ipv6)
-        must(xcheck_code(spec_with_address(t->spec, address, &narrowed)) == 0);
+        must(spec_with_address(t->spec, address, &narrowed) == 0);
     const struct source_instance instance = {
         .service = t->service,
         .spec = narrowed != NULL ? narrowed : t->spec,

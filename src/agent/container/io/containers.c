@@ -308,7 +308,8 @@ static int start(struct container_source *all, struct inventory *inventory, cons
 {
     struct container_table *t = &all->table;
     t->source = inventory_add_source(inventory);
-    xcheck_code(curl_loop_new(t->loop, IDLE_CONNECTIONS_MAX, engine_request_done, NULL, &all->curl));
+    if (curl_loop_new(t->loop, IDLE_CONNECTIONS_MAX, engine_request_done, NULL, &all->curl) != 0)
+        exit_out_of_memory();
     source_begin_listing(t->source);
     source_set_may_lack_containers(t->source, true);
     bool is_usual = o->n_engines == 0;

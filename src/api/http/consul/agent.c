@@ -66,8 +66,7 @@ enum http_outcome consul_agent_service(struct http_call *call)
     if (!http_is_allowed(call, RIGHT_READ, i->service->name))
         return consul_deny(call);
     struct json j;
-    if (!consul_begin(call, 0, &j))
-        return HTTP_RESPONDED;
+    consul_begin(call, 0, &j);
 
     const struct buf *body = &call->response->body;
     json_open(&j, NULL, '{');
@@ -148,8 +147,7 @@ static bool wants_text(const struct http_call *call)
  * ?format=text, the body is just the status name. */
 static bool health_begin(struct http_call *call, enum check_status worst, struct json *j)
 {
-    if (!consul_begin(call, 0, j))
-        return false;
+    consul_begin(call, 0, j);
     call->response->status = http_status_of(worst);
     http_response_header(call->response, "X-Consul-Reason", "%s", consul_status(worst));
     if (!wants_text(call))
@@ -165,10 +163,9 @@ static enum http_outcome respond_not_found(struct http_call *call, const char *w
     struct json j;
     if (wants_text(call))
         return http_fail(call, 404, "%s %.200s", what, call->args[0]);
-    if (consul_begin(call, 0, &j)) {
-        call->response->status = 404;
-        json_text(&j, NULL, NULL);
-    }
+    consul_begin(call, 0, &j);
+    call->response->status = 404;
+    json_text(&j, NULL, NULL);
     return HTTP_RESPONDED;
 }
 

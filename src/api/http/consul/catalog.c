@@ -145,7 +145,7 @@ static const struct instance *find_node_description(const struct http_call *call
 }
 
 /* Adds the node of `newest`, its newest instance, to the JSON object in call->state. Returns false if the node was
- * there already, or if memory runs out, which fails the output. */
+ * there already, or if jansson runs out of memory, which fails the output. */
 static bool mark_as_listed(struct http_call *call, struct json *j, const struct instance *newest)
 {
     const char *node = consul_node_name(call->server, newest);
@@ -256,8 +256,7 @@ enum http_outcome consul_catalog_node(struct http_call *call)
     if (node_exists(call, call->args[0]))
         return consul_list(call, index, &kind);
     struct json j;
-    if (!consul_begin(call, index, &j))
-        return HTTP_RESPONDED;
+    consul_begin(call, index, &j);
     if (lists_services_in_array(call))
         buf_puts(j.out, "{\"Node\":null,\"Services\":null}");
     else
@@ -268,10 +267,9 @@ enum http_outcome consul_catalog_node(struct http_call *call)
 enum http_outcome consul_catalog_datacenters(struct http_call *call)
 {
     struct json j;
-    if (consul_begin(call, 0, &j)) {
-        json_open(&j, NULL, '[');
-        json_text(&j, NULL, call->server->datacenter);
-        json_close(&j, ']');
-    }
+    consul_begin(call, 0, &j);
+    json_open(&j, NULL, '[');
+    json_text(&j, NULL, call->server->datacenter);
+    json_close(&j, ']');
     return HTTP_RESPONDED;
 }

@@ -61,12 +61,10 @@ static int copy_checks(struct consul_draft *d, const char *without)
                                      .result = spec_check_meta(from, META_RESULT, k),
                                      .output = spec_check_meta(from, META_OUTPUT, k)};
         char id[HTTP_ID_MAX];
-        int rc = decoder_copy(&d->decoder, http_check_id(d->old, k, id), &c.id);
-        if (rc != 0)
-            return rc;
+        c.id = decoder_copy(&d->decoder, http_check_id(d->old, k, id));
         if (without != NULL && strcmp(id, without) == 0)
             continue;
-        rc = definition_put_check(&d->decoder, &d->definition, &c);
+        int rc = definition_put_check(&d->decoder, &d->definition, &c);
         if (rc != 0)
             return rc;
     }
@@ -136,11 +134,8 @@ int consul_draft_merge(struct consul_draft *d, const struct http_call *call, con
 {
     struct definition *def = &d->definition;
     bool has_no_endpoint = def->address.text == NULL && strcmp(def->port.text, "0") == 0;
-    if (has_no_endpoint && d->node == NULL) {
-        int rc = definition_add_meta(&d->decoder, def, META_NO_ADDRESS, "", ATTRIBUTE_FLAG_SET);
-        if (rc != 0)
-            return rc;
-    }
+    if (has_no_endpoint && d->node == NULL)
+        definition_add_meta(&d->decoder, def, META_NO_ADDRESS, "", ATTRIBUTE_FLAG_SET);
     if (def->address.text == NULL)
         def->address.text = address;
     const char *node = d->names_this_server ? call->server->node : d->node;
@@ -174,22 +169,19 @@ static bool is_rebuilt(const char *key)
 }
 
 /* Copies value `k` of an attribute of d->old, unless the draft gets that value in another way. */
-static int copy_item(struct consul_draft *d, enum attribute_id id, size_t k)
+static void copy_item(struct consul_draft *d, enum attribute_id id, size_t k)
 {
     if (id == ATTRIBUTE_CHECK)
-        return 0;
+        return;
     struct attribute_item item;
     attribute_get(d->old->spec, id, k, &item);
     if (id == ATTRIBUTE_META) {
         if (is_rebuilt(item.key))
-            return 0;
+            return;
         if (d->omits_node_meta && consul_node_meta_name(item.key) != NULL)
-            return 0;
+            return;
     }
-    int rc = decoder_copy(&d->decoder, item.value, &item.value);
-    if (rc != 0)
-        return rc;
-    return definition_add(&d->decoder, &d->definition, id, item.key, item.value);
+    definition_add(&d->decoder, &d->definition, id, item.key, decoder_copy(&d->decoder, item.value));
 }
 
 int consul_draft_copy(struct consul_draft *d, const struct instance *i, const char *without)
@@ -199,23 +191,13 @@ int consul_draft_copy(struct consul_draft *d, const struct instance *i, const ch
     d->is_copy = true;
     d->service = i->service->name;
     d->node = spec_meta(i->spec, META_NODE);
-    int rc = decoder_copy(&d->decoder, spec_address(i->spec, address), &d->definition.address.text);
-    if (rc != 0)
-        return rc;
+    d->definition.address.text = decoder_copy(&d->decoder, spec_address(i->spec, address));
     snprintf(port, sizeof(port), "%u", i->spec->port);
-    rc = decoder_copy(&d->decoder, port, &d->definition.port.text);
-    if (rc != 0)
-        return rc;
-    rc = decoder_copy(&d->decoder, http_service_id(i, service_id), &d->service_id);
-    if (rc != 0)
-        return rc;
-    ATTRIBUTE_FOREACH (id) {
-        for (uint16_t k = 0; k < attribute_count(i->spec, id); k++) {
-            rc = copy_item(d, id, k);
-            if (rc != 0)
-                return rc;
-        }
-    }
+    d->definition.port.text = decoder_copy(&d->decoder, port);
+    d->service_id = decoder_copy(&d->decoder, http_service_id(i, service_id));
+    ATTRIBUTE_FOREACH (id)
+        for (uint16_t k = 0; k < attribute_count(i->spec, id); k++)
+            copy_item(d, id, k);
     return copy_checks(d, without);
 }
 
@@ -323,12 +305,8 @@ static const char *choose_instance_id(const struct consul_draft *d, const struct
 static int add_consul_meta(struct consul_draft *d, const char *meta_id)
 {
     struct definition *def = &d->definition;
-    int rc = definition_add_meta(&d->decoder, def, META_ID, "", meta_id);
-    if (rc != 0)
-        return rc;
-    rc = definition_add_meta(&d->decoder, def, META_NODE, "", d->node);
-    if (rc != 0)
-        return rc;
+    definition_add_meta(&d->decoder, def, META_ID, "", meta_id);
+    definition_add_meta(&d->decoder, def, META_NODE, "", d->node);
     /* Without META_ID, the registry cannot derive the default CheckIDs that distinguish several checks. Passing no
      * ServiceID stores those IDs too. */
     bool has_several_checks = def->first[ATTRIBUTE_CHECK] != def->last[ATTRIBUTE_CHECK];
@@ -347,9 +325,7 @@ int consul_draft_build(struct consul_draft *d, const struct http_call *call, str
     if (rc != 0)
         return rc;
     struct spec_input in;
-    rc = definition_input(&d->decoder, &d->definition, &in);
-    if (rc != 0)
-        return rc;
+    definition_input(&d->decoder, &d->definition, &in);
     if (d->old != NULL) {
         rc = restrict_inherited_checks(d, call, &in);
         if (rc != 0)

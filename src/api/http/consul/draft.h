@@ -2,8 +2,8 @@
  * registered instance whose checks change, and adds what only the HTTP API has: Consul's IDs and the retention of
  * checks.
  *
- * Functions that return int return 0, or ERR_BADARG, ERR_LIMIT or ERR_NOMEM with a message for the client. The JSON and
- * the instance that a draft is given must outlive it. */
+ * Functions that return int return 0, or ERR_BADARG or ERR_LIMIT with a message for the client. The JSON and the
+ * instance that a draft is given must outlive it. */
 #ifndef API_HTTP_CONSUL_DRAFT_H
 #define API_HTTP_CONSUL_DRAFT_H
 

@@ -92,17 +92,13 @@ static int read_request(struct http_call *call, json_t *body, struct consul_draf
 /* ── catalog/register ── */
 
 /* Copies the node's metadata from another of its instances. */
-static int copy_node_meta(struct consul_draft *d, const struct instance_spec *from)
+static void copy_node_meta(struct consul_draft *d, const struct instance_spec *from)
 {
     for (uint16_t k = 0; k < from->n_meta; k++) {
         const struct meta *m = &from->more->meta[k];
-        if (consul_node_meta_name(m->key) == NULL)
-            continue;
-        int rc = definition_add(&d->decoder, &d->definition, ATTRIBUTE_META, m->key, m->value);
-        if (rc != 0)
-            return rc;
+        if (consul_node_meta_name(m->key) != NULL)
+            definition_add(&d->decoder, &d->definition, ATTRIBUTE_META, m->key, m->value);
     }
-    return 0;
 }
 
 /* Adds the request's NodeMeta, which may be NULL, to the draft's metadata. */
@@ -115,9 +111,7 @@ static int read_node_meta(struct consul_draft *d, json_t *meta)
         const char *value = json_string_value(json_object_iter_value(at));
         if (value == NULL)
             return err_set(&d->error, ERR_BADARG, "Invalid NodeMeta \"%.64s\": expected a string", key);
-        int rc = definition_add_meta(&d->decoder, &d->definition, META_NODE_META, key, value);
-        if (rc != 0)
-            return rc;
+        definition_add_meta(&d->decoder, &d->definition, META_NODE_META, key, value);
     }
     return 0;
 }
@@ -163,9 +157,7 @@ static int read_service(const struct http_call *call, json_t *body, const struct
     }
     if (sibling != NULL) {
         char text[ADDRESS_TEXT_MAX];
-        rc = decoder_copy(&d->decoder, consul_node_address(sibling, text), &node_address);
-        if (rc != 0)
-            return rc;
+        node_address = decoder_copy(&d->decoder, consul_node_address(sibling, text));
     }
     if (node_address == NULL)
         return err_set(&d->error, ERR_BADARG, "Must provide node and address");
@@ -175,20 +167,17 @@ static int read_service(const struct http_call *call, json_t *body, const struct
     if (d->node == NULL) /* The node is this server. */
         return 0;
 
-    if (is_foreign_node(call, d->node)) {
-        rc = definition_add(&d->decoder, &d->definition, ATTRIBUTE_META, META_NODE_GUEST, "true");
-        if (rc != 0)
-            return rc;
-    }
+    if (is_foreign_node(call, d->node))
+        definition_add(&d->decoder, &d->definition, ATTRIBUTE_META, META_NODE_GUEST, "true");
     if (sibling != NULL)
-        rc = copy_node_meta(d, sibling->spec);
+        copy_node_meta(d, sibling->spec);
     else
         rc = read_node_meta(d, consul_member(body, "nodemeta"));
     if (rc != 0)
         return rc;
-    if (strcmp(node_address, d->definition.address.text) == 0)
-        return 0;
-    return definition_add(&d->decoder, &d->definition, ATTRIBUTE_META, META_NODE_ADDRESS, node_address);
+    if (strcmp(node_address, d->definition.address.text) != 0)
+        definition_add(&d->decoder, &d->definition, ATTRIBUTE_META, META_NODE_ADDRESS, node_address);
+    return 0;
 }
 
 /* Returns 0 if the draft is that of the instance `service_id`, and otherwise an error. A draft that has no service yet
@@ -214,16 +203,12 @@ static int select_instance(const struct http_call *call, const char *node, const
 }
 
 /* Sets c->output to a sanitized copy of `text`, which the draft owns. */
-static int set_output(struct consul_draft *d, const char *text, struct definition_check *c)
+static void set_output(struct consul_draft *d, const char *text, struct definition_check *c)
 {
-    char *output = NULL;
-    if (check_output_copy(text, &output) != 0)
-        return decoder_nomem(&d->decoder);
-    if (output == NULL)
-        return 0;
-    int rc = decoder_copy(&d->decoder, output, &c->output);
+    char *output = check_output_copy(text);
+    if (output != NULL)
+        c->output = decoder_copy(&d->decoder, output);
     free(output);
-    return rc;
 }
 
 /* Adds one check of a catalog request to the draft. A check without a ServiceID is ignored if it passes, and is an
@@ -252,9 +237,7 @@ static int add_check(const struct http_call *call, const char *node, json_t *jso
     rc = select_instance(call, node, f.service_id.text, d);
     if (rc != 0)
         return rc;
-    rc = set_output(d, f.output.text, &c);
-    if (rc != 0)
-        return rc;
+    set_output(d, f.output.text, &c);
     return consul_draft_add_check(d, &c);
 }
 
@@ -346,7 +329,7 @@ enum http_outcome consul_catalog_register(struct http_call *call)
 {
     consul_prepare_fn *prepare = call->n_writes == 0 ? prepare_registration : prepare_node_update;
     enum http_outcome outcome = consul_run_registration(call, CONSUL_CATALOG, prepare);
-    bool has_succeeded = outcome == HTTP_RESPONDED && call->response != NULL && call->response->status == 200;
+    bool has_succeeded = outcome == HTTP_RESPONDED && call->response->status == 200;
     if (!has_succeeded)
         return outcome;
     call->step = 0;
@@ -425,7 +408,7 @@ static enum http_outcome begin_removal(struct http_call *call, json_t *body, str
     call->state = json_pack("[ss?]", f.node.text, f.service_id.text);
     call->free_state = consul_free_json;
     if (call->state == NULL)
-        return http_fail_nomem(call);
+        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
     return remove_next(call);
 }
 

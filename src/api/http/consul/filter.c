@@ -473,7 +473,7 @@ bool http_filter_apply(const char *text, const struct http_selector *selectors, 
         return true;
     json_t *element = json_loads(value_of(buf_cstr(j->out) + mark->len), JSON_DECODE_ANY, NULL);
     bool matches = eval_or(&(struct filter_parser){.at = text, .selectors = selectors, .element = element});
-    if (element == NULL) /* out of memory; an incomplete list would look valid */
+    if (element == NULL) /* jansson has run out of memory; an incomplete list would look valid */
         j->out->failed = true;
     json_decref(element);
     if (!matches)

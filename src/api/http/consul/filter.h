@@ -44,7 +44,7 @@ struct http_mark {
 struct http_mark http_filter_mark(const struct json *j);
 void http_filter_rewind(struct json *j, const struct http_mark *mark); /* discards the output since `mark` */
 /* Returns true if the element written since `mark` matches the valid filter `text`, and otherwise discards it. Also
- * returns true if there is no filter or the output buffer has already failed. */
+ * returns true if there is no filter or the output buffer has already failed. An error in jansson makes it fail. */
 bool http_filter_apply(const char *text, const struct http_selector *selectors, struct json *j,
                        const struct http_mark *mark);
 

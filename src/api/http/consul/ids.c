@@ -4,9 +4,7 @@
  *     by_text ──► newest "ext" ◄──► "ext" ◄──► "ext" ◄── by_instance
  *
  * Thousands of entries can share a string, such as a node name. Only the newest is in by_text, and the others are
- * linked to it.
- *
- * If an entry cannot be allocated, the next lookup rebuilds the index from the registry. */
+ * linked to it. */
 #include "api/http/consul/ids.h"
 
 #include <stdio.h>
@@ -21,6 +19,7 @@
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
+#include "base/xalloc.h"
 
 #define N_REMOVALS 4096 /* slots in http_ids.removals */
 
@@ -50,7 +49,6 @@ struct http_ids {
     struct registry *registry;
     struct map by_text, by_instance;
     uint64_t key;
-    bool is_partial; /* an allocation failed, so the index must be rebuilt */
 
     struct removal removals[N_REMOVALS]; /* by host_and_id; a collision forgets the older one */
 };
@@ -164,14 +162,10 @@ static void drop(struct http_ids *ids, struct consul_id_entry *e)
     free(e);
 }
 
-/* Indexes the instance under `text`, which is borrowed. If memory runs out, the next lookup rebuilds the index. */
+/* Indexes the instance under `text`, which is borrowed. */
 static void add_entry(struct http_ids *ids, struct instance *i, uint8_t kind, const char *text)
 {
-    struct consul_id_entry *e = malloc(sizeof(*e));
-    if (e == NULL) {
-        ids->is_partial = true;
-        return;
-    }
+    struct consul_id_entry *e = xmalloc(sizeof(*e));
     *e = (struct consul_id_entry){.instance = i, .text = text, .kind = kind};
     insert(ids, e);
 }
@@ -211,38 +205,23 @@ static void index_instance(struct http_ids *ids, struct instance *i)
         add_entry(ids, i, ENTRY_AGENT, node);
 }
 
-static void clear(struct http_ids *ids)
+struct http_ids *http_ids_new(struct registry *registry, uint64_t key)
 {
-    MAP_FOR_EACH_SAFE (struct consul_id_entry, entry, &ids->by_instance, by_instance)
-        drop(ids, entry);
-}
-
-/* Indexes all instances of the registry. The index must be empty. */
-static void fill(struct http_ids *ids)
-{
-    ids->is_partial = false;
-    for (struct service *s = registry_each(ids->registry, NULL); s != NULL; s = registry_each(ids->registry, s))
-        LIST_FOR_EACH (struct instance, instance, &s->ordered, link)
-            index_instance(ids, instance);
-}
-
-int http_ids_new(struct registry *registry, uint64_t key, struct http_ids **out)
-{
-    struct http_ids *ids = calloc(1, sizeof(*ids));
-    if (ids == NULL)
-        return ERR_NOMEM;
+    struct http_ids *ids = xcalloc(1, sizeof(*ids));
     ids->registry = registry;
     ids->key = key;
-    fill(ids);
-    *out = ids;
-    return 0;
+    for (struct service *s = registry_each(registry, NULL); s != NULL; s = registry_each(registry, s))
+        LIST_FOR_EACH (struct instance, instance, &s->ordered, link)
+            index_instance(ids, instance);
+    return ids;
 }
 
 void http_ids_free(struct http_ids *ids)
 {
     if (ids == NULL)
         return;
-    clear(ids);
+    MAP_FOR_EACH_SAFE (struct consul_id_entry, entry, &ids->by_instance, by_instance)
+        drop(ids, entry);
     map_fini(&ids->by_text);
     map_fini(&ids->by_instance);
     free(ids);
@@ -281,17 +260,6 @@ void http_ids_change(const struct http_server *s, const struct registry_change *
 }
 
 /* ── lookup ── */
-
-/* Returns the newest entry with this kind and text, or NULL. First rebuilds the index if a failed allocation has left
- * it incomplete. */
-static struct consul_id_entry *rebuild_and_find(struct http_ids *ids, uint8_t kind, const char *text)
-{
-    if (ids->is_partial) {
-        clear(ids);
-        fill(ids);
-    }
-    return first_entry(ids, kind, text);
-}
 
 /* Finds an instance without META_ID by its implicit ServiceID, such as "web:10-0-0-5-8080". */
 static struct instance *find_implicit(const struct http_ids *ids, const char *text)
@@ -451,7 +419,7 @@ static void consider_candidate(struct id_search *s, struct instance *i)
 static void consider_all(struct id_search *s, uint8_t kind, const char *text)
 {
     struct http_ids *ids = s->call->server->ids;
-    for (struct consul_id_entry *e = rebuild_and_find(ids, kind, text); e != NULL; e = next_entry(e))
+    for (struct consul_id_entry *e = first_entry(ids, kind, text); e != NULL; e = next_entry(e))
         consider_candidate(s, e->instance);
     if (kind != ENTRY_SERVICE)
         return;
@@ -563,12 +531,12 @@ struct instance *http_ids_check_or_sole(const struct http_call *call, const char
 
 bool http_ids_knows_client(const struct http_call *call)
 {
-    return rebuild_and_find(call->server->ids, ENTRY_NODE, consul_client_id(call)) != NULL;
+    return first_entry(call->server->ids, ENTRY_NODE, consul_client_id(call)) != NULL;
 }
 
 struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node)
 {
-    struct consul_id_entry *e = rebuild_and_find(ids, ENTRY_AGENT, node);
+    struct consul_id_entry *e = first_entry(ids, ENTRY_AGENT, node);
     return e != NULL ? e->instance : NULL;
 }
 
@@ -590,7 +558,7 @@ static struct instance *first_on_node(const struct http_server *s, const struct 
 
 struct instance *http_ids_node_instance(const struct http_server *s, const char *node)
 {
-    return first_on_node(s, rebuild_and_find(s->ids, ENTRY_NODE, node));
+    return first_on_node(s, first_entry(s->ids, ENTRY_NODE, node));
 }
 
 struct instance *http_ids_node_next(const struct http_server *s, const struct instance *i)

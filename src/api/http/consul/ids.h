@@ -21,8 +21,8 @@
 
 struct http_ids;
 
-/* Indexes all registered instances. `key` is a random hash seed. Returns 0 or ERR_NOMEM. */
-int http_ids_new(struct registry *registry, uint64_t key, struct http_ids **out) MUST_CHECK;
+/* Indexes all registered instances. `key` is a random hash seed. */
+struct http_ids *http_ids_new(struct registry *registry, uint64_t key);
 void http_ids_free(struct http_ids *ids); /* accepts NULL */
 /* Call for every applied registry change. Updates the entries of an instance that has a new spec or was removed. */
 void http_ids_change(const struct http_server *s, const struct registry_change *change);

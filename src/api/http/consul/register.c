@@ -15,6 +15,7 @@
 #include "api/http/consul/handlers.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 
 #define RETRIES_MAX (2 * DEFINITION_CHECKS_MAX) /* each retry means that another request has succeeded */
 
@@ -44,12 +45,11 @@ enum http_outcome consul_fail_event(struct http_call *call, const struct effect 
 enum http_outcome consul_respond_ok(struct http_call *call, bool is_catalog)
 {
     struct json j;
-    if (consul_begin(call, 0, &j)) {
-        if (is_catalog)
-            json_raw(&j, NULL, "true", 4);
-        else
-            call->response->type = NULL;
-    }
+    consul_begin(call, 0, &j);
+    if (is_catalog)
+        json_raw(&j, NULL, "true", 4);
+    else
+        call->response->type = NULL;
     return HTTP_RESPONDED;
 }
 
@@ -92,10 +92,7 @@ static enum http_outcome next_step(struct http_call *call, bool is_catalog)
 
 enum http_outcome consul_fail_draft(struct http_call *call, const struct consul_draft *d)
 {
-    uint16_t status = d->status;
-    if (status == 0)
-        status = d->error.code == ERR_NOMEM ? 500 : 400;
-    return http_fail(call, status, "%s", d->error.text);
+    return http_fail(call, d->status != 0 ? d->status : 400, "%s", d->error.text);
 }
 
 void consul_report_conflict(const struct http_call *call, const struct instance *i)
@@ -122,9 +119,7 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
     if (!http_is_allowed(call, RIGHT_WRITE, d->service))
         return consul_deny(call);
     if (call->state == NULL) {
-        call->state = calloc(1, sizeof(struct consul_registration));
-        if (call->state == NULL)
-            return http_fail_nomem(call);
+        call->state = xcalloc(1, sizeof(struct consul_registration));
         call->free_state = free;
     }
     struct consul_registration *r = call->state;
@@ -218,9 +213,7 @@ static int prepare_service(struct http_call *call, json_t *body, struct consul_d
         address = call->client;
     if (address == NULL && d->definition.address.text == NULL) {
         address = call->server->node_address;
-        rc = definition_add_meta(&d->decoder, &d->definition, META_AGENT, "", call->server->node);
-        if (rc != 0)
-            return rc;
+        definition_add_meta(&d->decoder, &d->definition, META_AGENT, "", call->server->node);
     }
     const char *replace = http_param(call, "replace-existing-checks");
     bool replaces_checks = replace != NULL && (replace[0] == '\0' || strcmp(replace, "true") == 0);

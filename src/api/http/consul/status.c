@@ -31,8 +31,8 @@ enum http_outcome consul_leader(struct http_call *call)
     char text[RAFT_ADDRESS_MAX];
     struct json j;
     format_raft_address(call, text);
-    if (consul_begin(call, 0, &j))
-        json_text(&j, NULL, text);
+    consul_begin(call, 0, &j);
+    json_text(&j, NULL, text);
     return HTTP_RESPONDED;
 }
 
@@ -42,11 +42,10 @@ enum http_outcome consul_peers(struct http_call *call)
     char text[RAFT_ADDRESS_MAX];
     struct json j;
     format_raft_address(call, text);
-    if (consul_begin(call, 0, &j)) {
-        json_open(&j, NULL, '[');
-        json_text(&j, NULL, text);
-        json_close(&j, ']');
-    }
+    consul_begin(call, 0, &j);
+    json_open(&j, NULL, '[');
+    json_text(&j, NULL, text);
+    json_close(&j, ']');
     return HTTP_RESPONDED;
 }
 
@@ -76,11 +75,10 @@ static void write_member(struct http_call *call, struct json *j, const struct no
 enum http_outcome consul_agent_members(struct http_call *call)
 {
     struct json j;
-    if (consul_begin(call, 0, &j)) {
-        json_open(&j, NULL, '[');
-        consul_each_node(call, &j, write_member);
-        json_close(&j, ']');
-    }
+    consul_begin(call, 0, &j);
+    json_open(&j, NULL, '[');
+    consul_each_node(call, &j, write_member);
+    json_close(&j, ']');
     return HTTP_RESPONDED;
 }
 
@@ -93,8 +91,7 @@ enum http_outcome consul_agent_self(struct http_call *call)
     const struct node_info *member = consul_cluster_node(s, agent.name);
     char id[CONSUL_NODE_ID_MAX];
     struct json j;
-    if (!consul_begin(call, 0, &j))
-        return HTTP_RESPONDED;
+    consul_begin(call, 0, &j);
     json_open(&j, NULL, '{');
     json_open(&j, "Config", '{');
     json_text(&j, "Datacenter", s->datacenter);

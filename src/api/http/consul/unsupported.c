@@ -77,8 +77,7 @@ enum http_outcome consul_kv(struct http_call *call)
         if (must_wait)
             return HTTP_WAIT;
     }
-    if (!consul_begin(call, KV_INDEX, &j))
-        return HTTP_RESPONDED;
+    consul_begin(call, KV_INDEX, &j);
     if (is_root && lists_keys) {
         buf_puts(j.out, "[]");
     } else { /* the body is empty, because scripts use the output of `curl -s` as the value */

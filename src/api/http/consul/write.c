@@ -21,10 +21,9 @@ static const char *effective_consistency(const struct http_call *call)
     return "leader";
 }
 
-bool consul_begin(struct http_call *call, uint64_t index, struct json *j)
+void consul_begin(struct http_call *call, uint64_t index, struct json *j)
 {
-    if (!http_response_begin(call, 200, "application/json"))
-        return false;
+    http_response_begin(call, 200, "application/json");
     struct http_response *r = call->response;
     if (index != 0) {
         if (http_param(call, "cached") != NULL) /* the response is always current, which satisfies any Cache-Control */
@@ -36,7 +35,6 @@ bool consul_begin(struct http_call *call, uint64_t index, struct json *j)
         http_response_header(r, "X-Consul-Query-Backend", "blocking-query");
     }
     *j = json_begin(&r->body, http_param(call, "pretty") != NULL);
-    return true;
 }
 
 enum http_outcome consul_deny(struct http_call *call)
@@ -47,8 +45,7 @@ enum http_outcome consul_deny(struct http_call *call)
 enum http_outcome consul_list(struct http_call *call, uint64_t index, const struct http_list_kind *kind)
 {
     struct json ignored;
-    if (!consul_begin(call, index, &ignored))
-        return HTTP_RESPONDED;
+    consul_begin(call, index, &ignored);
     return http_list(call, kind);
 }
 
@@ -93,8 +90,7 @@ enum http_outcome consul_list_instances(struct http_call *call, const struct htt
         return HTTP_WAIT;
     if (http_cache_find(call, version))
         return http_list_respond(call);
-    if (!consul_begin(call, index, &ignored))
-        return HTTP_RESPONDED;
+    consul_begin(call, index, &ignored);
     http_list_begin(call, kind, s);
     http_cache_put(call, version);
     return http_list_respond(call);

@@ -41,12 +41,10 @@ static int check(const void *self, const void *files, struct err *e)
     return tls_check(loaded->parsed, NULL, e);
 }
 
-static int listen_to(struct http_state *s, const struct socket_list *list, bool is_tls)
+static void listen_to(struct http_state *s, const struct socket_list *list, bool is_tls)
 {
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < list->n; i++)
-        rc = httpd_listen(s->httpd, list->fds[i], is_tls);
-    return rc;
+    for (size_t i = 0; i < list->n; i++)
+        httpd_listen(s->httpd, list->fds[i], is_tls);
 }
 
 /* Moves the instances that have this host's default address to its current value, if that is due. */
@@ -80,10 +78,9 @@ int http_module_start(struct http_state *s, const struct http_module_deps *deps,
     if (rc != 0)
         return rc;
     reloaded(s, settings);
-    rc = listen_to(s, &deps->sockets->http, false);
-    if (rc != 0)
-        return rc;
-    return listen_to(s, &deps->sockets->http_tls, true);
+    listen_to(s, &deps->sockets->http, false);
+    listen_to(s, &deps->sockets->http_tls, true);
+    return 0;
 }
 
 static void on_address_changed(struct http_state *s)

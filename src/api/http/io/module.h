@@ -30,7 +30,7 @@ struct http_module_deps {
 };
 
 extern const struct module http_module;
-/* Creates the HTTP server and starts to accept connections on its sockets. Returns 0 or ERR_NOMEM. */
+/* Creates the HTTP server and starts to accept connections on its sockets. Returns 0 or httpd_new's error. */
 int http_module_start(struct http_state *s, const struct http_module_deps *deps, const struct module_settings *settings,
                       struct err *e) MUST_CHECK;
 

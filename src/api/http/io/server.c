@@ -19,6 +19,7 @@
 #include "api/http/cache.h"
 #include "api/http/consul/ids.h"
 #include "api/http/io/server_private.h"
+#include "base/xalloc.h"
 #include "platform/sys/random.h"
 #include "model/registry/setting/value.h"
 
@@ -97,9 +98,9 @@ static int start_daemon(struct httpd *h, int which)
 
 /* ── listeners ── */
 
-int httpd_listen(struct httpd *h, int fd, bool is_tls)
+void httpd_listen(struct httpd *h, int fd, bool is_tls)
 {
-    return listeners_add(&h->listeners, fd, is_tls ? DAEMON_TLS : DAEMON_PLAIN);
+    listeners_add(&h->listeners, fd, is_tls ? DAEMON_TLS : DAEMON_PLAIN);
 }
 
 /* ── results and changes from the core ── */
@@ -225,19 +226,15 @@ void httpd_finish(struct httpd *h)
 
 /* ── lifecycle ── */
 
-/* Runs the steps of httpd_new that can fail. After an error, httpd_free releases what has been started. */
+/* Starts the parts of a new server. After an error, httpd_free releases what has been started. */
 static int start_parts(struct httpd *h, bool has_tls)
 {
     int rc = peers_init(h);
     if (rc != 0)
         return rc;
     http_waiters_init(&h->waiters, random_u64(), h->server.time->now_ms);
-    rc = http_ids_new(h->server.deps->registry, random_u64(), &h->server.ids);
-    if (rc != 0)
-        return rc;
+    h->server.ids = http_ids_new(h->server.deps->registry, random_u64());
     h->server.cache = http_cache_new(random_u64());
-    if (h->server.cache == NULL)
-        return ERR_NOMEM;
     rc = start_daemon(h, DAEMON_PLAIN);
     if (rc != 0 || !has_tls)
         return rc;
@@ -246,9 +243,7 @@ static int start_parts(struct httpd *h, bool has_tls)
 
 int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct err *e)
 {
-    struct httpd *h = calloc(1, sizeof(*h));
-    if (h == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct httpd *h = xcalloc(1, sizeof(*h));
     const struct core_deps *parts = core_deps(deps->core);
     uint64_t revision = registry_revision(parts->registry);
     h->loop = deps->loop;

@@ -31,20 +31,20 @@ struct httpd_tls {
     struct gnutls_certificate_credentials_st *credentials;
     bool requires_client_cert;
 };
-/* Loads the TLS files of [http] into a new object with one reference. Returns 0, ERR_NOMEM, ERR_IO or ERR_BADARG. The
- * caller releases `*out` even after an error. */
+/* Loads the TLS files of [http] into a new object with one reference. Returns 0, OpenSSL's ERR_NOMEM, ERR_IO or
+ * ERR_BADARG. The caller releases `*out` even after an error. */
 int httpd_tls_load(const struct config *c, struct httpd_tls **out, struct err *e) MUST_CHECK;
 void httpd_tls_unref(void *tls); /* accepts NULL */
 /* Takes a reference to `tls` and uses it for new connections, and to verify the clients of existing ones. */
 void httpd_set_tls(struct httpd *h, struct httpd_tls *tls);
 
 /* Creates the HTTP server without listeners. Borrows the objects in `deps`. Call httpd_configure, and for HTTPS
- * httpd_set_tls, before httpd_listen. Returns 0 or ERR_NOMEM. */
+ * httpd_set_tls, before httpd_listen. Returns 0, ERR_IO, or ERR_NOMEM if libmicrohttpd cannot start. */
 int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct err *e) MUST_CHECK;
 /* Closes all connections. Call it before core_free. Accepts NULL. */
 void httpd_free(struct httpd *h);
-/* Accepts connections on a non-blocking listener, which the caller closes after httpd_free. Returns 0 or ERR_NOMEM. */
-int httpd_listen(struct httpd *h, int fd, bool is_tls) MUST_CHECK;
+/* Accepts connections on a non-blocking listener, which the caller closes after httpd_free. */
+void httpd_listen(struct httpd *h, int fd, bool is_tls);
 /* Applies a configuration and tokens, both borrowed. Connections stay open; waiting requests are reauthorized. */
 void httpd_configure(struct httpd *h, const struct module_settings *settings);
 /* Borrows a new token set, and ends the requests that have lost their rights. The previous set must still exist. */

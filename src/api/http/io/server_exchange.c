@@ -5,8 +5,8 @@
  * runs the handler again, and the connection is resumed only when there is output.
  *
  * An oversized body is discarded and gets 413. If all requests and responses together take too much memory,
- * platform/net/admission.h chooses connections to close. An allocation failure causes 500 or closes the connection. A
- * client disconnect ends the wait. */
+ * platform/net/admission.h chooses connections to close. An error in libmicrohttpd or a failed body closes the
+ * connection. A client disconnect ends the wait. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <stdlib.h>
@@ -18,6 +18,7 @@
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/number.h"
+#include "base/xalloc.h"
 
 #define CHECK_PATH         "/v1/agent/check/"
 #define STREAM_BLOCK       2048          /* libmicrohttpd's buffer size per stream */
@@ -78,8 +79,7 @@ static void update_rank(struct exchange *x, bool is_write)
     admission_use(&x->httpd->admission, &x->peer->admission, is_trusted ? RANK_TRUSTED : RANK_READER, token);
 }
 
-/* Submits the handler's event to the core, and records the exchange as waiting for its result. If memory is short, the
- * core may deliver the result, which runs the handler again, before this function returns. */
+/* Submits the handler's event to the core, and records the exchange as waiting for its result. */
 static void submit_event(struct exchange *x)
 {
     struct httpd *h = x->httpd;
@@ -91,15 +91,6 @@ static void submit_event(struct exchange *x)
     map_insert(&h->pending, &x->node, x->id);
     core_event(h->core, &ev, h->server.time);
     http_event_release(&ev);
-}
-
-/* Makes the exchange wait for a change or a timeout. If memory runs out, finishes it with status 500 instead. */
-static void wait_for(struct exchange *x, const struct http_wait *wait)
-{
-    if (http_waiters_add(&x->httpd->waiters, &x->waiter, wait) != 0) {
-        http_fail(&x->call, 500, "out of memory");
-        finish(x);
-    }
 }
 
 void exchange_run(struct exchange *x, const struct effect *result, bool is_timed_out)
@@ -116,15 +107,15 @@ void exchange_run(struct exchange *x, const struct effect *result, bool is_timed
         if (x->peer->is_hung_up && !is_timed_out)
             exchange_run(x, NULL, true);
         else /* a wait for the next loop iteration must yield even after a disconnect, so that the data can be built */
-            wait_for(x, &x->call.wait);
+            http_waiters_add(&x->httpd->waiters, &x->waiter, &x->call.wait);
         break;
     }
 }
 
 /* ── sending ── */
 
-/* Generates a slice of the stream into x->body. Returns true if there is output, the stream has ended, or memory ran
- * out (x->body.failed). Otherwise returns false, and the exchange waits for its next turn or for a change. */
+/* Generates a slice of the stream into x->body. Returns true if there is output, the stream has ended, or x->body has
+ * failed. Otherwise returns false, and the exchange waits for its next turn or for a change. */
 static bool pump_stream(struct exchange *x)
 {
     struct http_stream *s = x->call.stream;
@@ -139,8 +130,8 @@ static bool pump_stream(struct exchange *x)
     if (pumped == HTTP_PUMP_MORE)
         exchange_defer(x, false);
     else
-        x->body.failed = http_waiters_add(&x->httpd->waiters, &x->waiter, &s->wait) != 0;
-    return x->body.failed;
+        http_waiters_add(&x->httpd->waiters, &x->waiter, &s->wait);
+    return false;
 }
 
 /* Generates a slice of the stream if it may run now. Returns false if the exchange waits for its turn or for output. */
@@ -180,8 +171,8 @@ static void free_io_response(void *response)
     MHD_destroy_response(response);
 }
 
-/* Creates an MHD response without headers for the call's stream or body. Returns NULL if out of memory. The MHD
- * response borrows the body from call.response, which lives until exchange_completed. */
+/* Creates an MHD response without headers for the call's stream or body. Returns NULL if libmicrohttpd fails. The
+ * MHD response borrows the body from call.response, which lives until exchange_completed. */
 static struct MHD_Response *create_with_body(struct exchange *x)
 {
     struct http_response *r = x->call.response;
@@ -193,7 +184,7 @@ static struct MHD_Response *create_with_body(struct exchange *x)
     return MHD_create_response_from_buffer(r->body.len, r->body.data, MHD_RESPMEM_PERSISTENT);
 }
 
-/* Copies the Content-Type and the other headers of call.response to `out`. Returns false if out of memory. */
+/* Copies the Content-Type and the other headers of call.response to `out`. Returns false if libmicrohttpd fails. */
 static bool add_headers(const struct exchange *x, struct MHD_Response *out)
 {
     const struct http_response *r = x->call.response;
@@ -212,7 +203,7 @@ static bool add_headers(const struct exchange *x, struct MHD_Response *out)
     return true;
 }
 
-/* Creates the MHD response, which call.response then owns and shares. Returns NULL if out of memory. */
+/* Creates the MHD response, which call.response then owns and shares. Returns NULL if libmicrohttpd fails. */
 static struct MHD_Response *make_response(struct exchange *x)
 {
     struct http_response *r = x->call.response;
@@ -228,15 +219,15 @@ static struct MHD_Response *make_response(struct exchange *x)
     return out;
 }
 
-/* Hands call.response to libmicrohttpd and counts it. Returns MHD_NO, which closes the connection, if memory has run
- * out. */
+/* Hands call.response to libmicrohttpd and counts it. Returns MHD_NO, which closes the connection, if the exchange
+ * was dropped, the body has failed or libmicrohttpd fails. */
 static enum MHD_Result send_response(struct exchange *x)
 {
     struct http_response *r = x->call.response;
     if (x->was_suspended)
         (void)MHD_set_connection_option(x->connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
     if (r == NULL || r->body.failed)
-        return MHD_NO; /* out of memory; close the connection */
+        return MHD_NO;
     struct MHD_Response *response = r->io_response;
     if (response == NULL)
         response = make_response(x);
@@ -256,17 +247,13 @@ static enum MHD_Result send_response(struct exchange *x)
 void *exchange_new(void *httpd, const char *target, struct MHD_Connection *connection)
 {
     const union MHD_ConnectionInfo *info = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
-    if (info->socket_context == NULL)
-        return NULL;
-    struct exchange *x = calloc(1, sizeof(*x));
-    if (x == NULL)
-        return NULL;
+    struct exchange *x = xcalloc(1, sizeof(*x));
     x->httpd = httpd;
     x->connection = connection;
     x->peer = info->socket_context;
     x->peer->exchange = x;
     list_remove(&x->peer->handshaking);
-    x->target = strdup(target);
+    x->target = xstrdup(target);
     http_waiter_init(&x->waiter);
     list_init(&x->queue_link);
     list_push(&x->httpd->exchanges, &x->link);
@@ -371,8 +358,6 @@ static void exchange_begin(struct exchange *x)
     *call = (struct http_call){.server = &x->httpd->server, .request = &x->request};
     if (rc != 0)
         http_fail(call, 400, rc == ERR_LIMIT ? "too many parameters" : "invalid request path or %% encoding");
-    else if (x->body.failed)
-        http_fail_nomem(call);
     else if (!peer_verify(x->peer))
         http_fail(call, 403, "a client certificate signed by [http] tls_client_ca is required");
     else if (http_call_begin(call, &x->httpd->server, &x->request)) {
@@ -470,7 +455,7 @@ enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection,
 {
     struct exchange *x = *exchange;
     struct httpd *h = httpd;
-    if (x == NULL || x->target == NULL || x->peer->is_closed)
+    if (x->peer->is_closed)
         return MHD_NO;
     if (x->request.method_name == NULL) {
         read_headers(x, method);

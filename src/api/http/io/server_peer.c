@@ -5,7 +5,7 @@
  * disconnects. To end a connection, the server shuts the socket down and lets the library close it.
  *
  * At a connection limit, platform/net/admission.h chooses a connection to evict. If file descriptors run out, a
- * reserved one is used to send 503. An allocation failure closes the connection. */
+ * reserved one is used to send 503. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <netinet/in.h>
@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "api/http/io/server_private.h"
+#include "base/xalloc.h"
 #include "platform/net/acl.h"
 #include "platform/net/sockopt.h"
 
@@ -113,23 +114,18 @@ void peer_arm_timeout(struct http_connection *p)
 }
 
 /* Creates the state of a new connection in *peer, and starts its request timeout, its TLS handshake if any, and the
- * detection of a disconnect. Admitting it may evict another connection. Shuts the socket down if memory runs out. */
+ * detection of a disconnect. Admitting it may evict another connection. */
 static void start(struct httpd *h, struct MHD_Connection *connection, void **peer)
 {
     int fd = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
-    struct http_connection *p = calloc(1, sizeof(*p));
-    if (p == NULL) {
-        (void)shutdown(fd, SHUT_RDWR);
-        return;
-    }
+    struct http_connection *p = xmalloc(sizeof(*p));
     *p = (struct http_connection){.httpd = h, .fd = fd, .connection = connection, .client.is_http = true};
     wheel_entry_init(&p->deadline);
     peer_arm_timeout(p);
     list_init(&p->handshaking);
     list_push(&h->connections, &p->link);
     acl_identify(fd, &h->operators, &p->client);
-    if (admission_add(&h->admission, &p->admission, p->client.address) != 0)
-        peer_close(p);
+    admission_add(&h->admission, &p->admission, p->client.address);
     if (peer_is_tls(connection))
         peer_start_tls(p);
     struct epoll_event ev = {.events = EPOLLRDHUP | EPOLLET, .data.ptr = p};
@@ -197,7 +193,7 @@ int peers_init(struct httpd *h)
     list_init(&h->handshaking);
     h->hangups = epoll_create1(EPOLL_CLOEXEC);
     if (h->hangups < 0)
-        return ERR_NOMEM;
+        return ERR_IO;
     admission_init(&h->admission, on_evicted);
     ev_io_init(&h->on_hangup, on_hangup, h->hangups, EV_READ);
     ev_io_start(h->loop, &h->on_hangup);

@@ -61,7 +61,7 @@ struct exchange {
     char *target;
     bool is_received;   /* the complete request has been received */
     bool has_begun;     /* `call` is initialized */
-    bool is_done;       /* call.response is ready to send, or is NULL if out of memory */
+    bool is_done;       /* call.response is ready to send, or is NULL after exchange_drop */
     bool is_suspended;  /* suspended with MHD_suspend_connection */
     bool was_suspended; /* suspend_until_done has set a connection timeout */
     bool is_streaming;  /* the stream's headers are queued, and counts.streams includes it */
@@ -100,8 +100,8 @@ struct httpd {
 };
 
 /* server_peer.c: a peer is a client connection. */
-/* Sets up the limits, the request timeouts and the disconnect detection for client connections. Returns 0 or
- * ERR_NOMEM. */
+/* Sets up the limits, the request timeouts and the disconnect detection for client connections. Returns 0, or
+ * ERR_IO if epoll fails. */
 int peers_init(struct httpd *h) MUST_CHECK;
 /* Releases what peers_init has set up. Does not close the connections. */
 void peers_fini(struct httpd *h);
@@ -129,7 +129,7 @@ bool peer_is_tls(struct MHD_Connection *connection);
 bool peer_verify(struct http_connection *p);
 
 /* server_exchange.c */
-/* libmicrohttpd callback for the start of a request. Returns its new exchange, or NULL if memory has run out. */
+/* libmicrohttpd callback for the start of a request. Returns its new exchange. */
 void *exchange_new(void *httpd, const char *target, struct MHD_Connection *connection);
 /* libmicrohttpd calls this for the headers, for each chunk of the body, and then until a response is queued. Starts the
  * complete request, and sends its response or suspends the connection. MHD_NO closes the connection. */

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "api/http/io/server_private.h"
+#include "base/xalloc.h"
 #include "platform/net/tls.h"
 #include "platform/sys/secret.h"
 
@@ -31,10 +32,8 @@ int httpd_tls_load(const struct config *config, struct httpd_tls **out, struct e
 {
     const struct config_http *c = http_config(config);
     struct tls_files paths = {.ca = c->tls_client_ca, .cert = c->tls_cert, .key = c->tls_key};
-    struct httpd_tls *t = calloc(1, sizeof(*t));
+    struct httpd_tls *t = xcalloc(1, sizeof(*t));
     *out = t; /* The caller releases it after an error too. */
-    if (t == NULL)
-        return err_set_code(e, ERR_NOMEM);
     *t = (struct httpd_tls){.refs = 1, .requires_client_cert = c->tls_client_ca != NULL};
     int rc = secret_check(c->tls_key, "tls_key", e);
     if (rc != 0)

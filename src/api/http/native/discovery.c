@@ -17,6 +17,7 @@
 #include "api/http/native/native.h"
 #include "api/http/list.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 
 /* ── Prometheus ── */
 
@@ -29,7 +30,6 @@ static void write_tags(struct json *j, const struct instance_spec *d)
         buf_printf(&tags, "%s%s,", i == 0 ? "," : "", d->more->tags[i]);
     if (d->n_tags > 0)
         json_text(j, "__meta_rollcall_tags", buf_cstr(&tags));
-    j->out->failed |= tags.failed;
     buf_fini(&tags);
 }
 
@@ -107,8 +107,7 @@ enum http_outcome api_targets(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .instance = write_target};
     struct json j;
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
+    api_begin(call, &j);
     if (call->args[0] == NULL)
         return http_list(call, &kind);
     return http_list_service(call, &kind, registry_service(call->server->deps->registry, call->args[0]));
@@ -317,13 +316,11 @@ enum http_outcome api_endpoints(struct http_call *call)
 {
     static const struct http_list_kind kind = {
         .bracket = '{', .first = open_resources, .next = next_pass, .instance = list_endpoint, .last = close_resources};
-    struct discovery *d = calloc(1, sizeof(*d));
+    struct discovery *d = xcalloc(1, sizeof(*d));
     json_error_t e;
     struct json j;
     call->state = d;
     call->free_state = free_discovery;
-    if (d == NULL)
-        return http_fail_nomem(call);
     d->request = json_loadb(call->request->body, call->request->body_len, 0, &e);
     if (d->request == NULL)
         return http_fail(call, 400, "line %d: %s", e.line, e.text);
@@ -341,10 +338,9 @@ enum http_outcome api_endpoints(struct http_call *call)
     if (client_version == NULL && version_info != NULL && !json_is_null(version_info))
         return http_fail(call, 400, "version_info must be a string");
     if (cstr_equal(client_version, d->version)) {
-        (void)!http_response_begin(call, 304, NULL);
+        http_response_begin(call, 304, NULL);
         return HTTP_RESPONDED;
     }
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
+    api_begin(call, &j);
     return http_list_service(call, &kind, NULL);
 }

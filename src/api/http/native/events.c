@@ -15,6 +15,7 @@
 #include "base/text/number.h"
 #include "api/http/native/native.h"
 #include "api/render/change_cursor.h"
+#include "base/xalloc.h"
 
 #define KEEPALIVE_MS 25000 /* proxies close connections that are idle for 30 to 60 s */
 #define STEP_MS      1000  /* batches keepalives, because libmicrohttpd scans all suspended connections to resume one */
@@ -160,13 +161,10 @@ enum http_outcome api_events(struct http_call *call)
         return http_fail(call, 400, "%s", e.text);
     if (!http_is_allowed(call, service != NULL ? RIGHT_READ : RIGHT_ANY, service))
         return http_fail(call, 403, "Permission denied");
-    if (!http_response_begin(call, 200, "text/event-stream"))
-        return HTTP_RESPONDED;
+    http_response_begin(call, 200, "text/event-stream");
     http_response_header(call->response, "Cache-Control", "no-store");
     http_response_header(call->response, "X-Accel-Buffering", "no");
-    struct sse_stream *sse = calloc(1, sizeof(*sse));
-    if (sse == NULL)
-        return http_fail_nomem(call);
+    struct sse_stream *sse = xcalloc(1, sizeof(*sse));
     uint32_t jitter_ms = rng_below(&call->server->rng, KEEPALIVE_MS / 8); /* spreads out the streams */
     sse->call = call;
     sse->keepalive_ms = KEEPALIVE_MS - jitter_ms;

@@ -30,8 +30,7 @@ enum http_outcome api_history(struct http_call *call)
             return http_fail(call, 400, "invalid count: expected a number");
         count = number_at_start(count_text);
     }
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
+    api_begin(call, &j);
     struct writer w = writer_json(&j);
     event_cursor_init(&events, service, false);
     event_cursor_seek_latest(&events, &context, count);
@@ -58,17 +57,10 @@ enum http_outcome api_queries(struct http_call *call)
     struct err e;
     if (!cstr_is_empty(top))
         return http_fail(call, 400, "the top parameter takes no value");
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
+    api_begin(call, &j);
     struct writer w = writer_json(&j);
-    switch (querylog_poll(call->server->querylog, &request, &w, &e)) {
-    case 0:
-        return HTTP_RESPONDED;
-    case ERR_NOMEM:
-        return http_fail(call, 503, "%s", e.text);
-    case ERR_NOPERM:
-        return http_fail(call, 403, "%s", e.text);
-    default:
-        return http_fail(call, 400, "%s", e.text);
-    }
+    int rc = querylog_poll(call->server->querylog, &request, &w, &e);
+    if (rc != 0)
+        return http_fail(call, rc == ERR_NOPERM ? 403 : 400, "%s", e.text);
+    return HTTP_RESPONDED;
 }

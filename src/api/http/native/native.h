@@ -18,8 +18,7 @@ extern const struct metric_table service_metrics;          /* status.c */
 
 /* Returns the context in which objects are rendered for the call's client. */
 struct render_context api_context(const struct http_call *call);
-/* Starts an uncacheable JSON response with an X-Rollcall-Revision header. Returns false if out of memory; the handler
- * must then return HTTP_RESPONDED. */
-bool api_begin(struct http_call *call, struct json *j) MUST_CHECK;
+/* Starts an uncacheable JSON response with an X-Rollcall-Revision header. */
+void api_begin(struct http_call *call, struct json *j);
 
 #endif

@@ -4,8 +4,7 @@
  *     query ──► response ──► text and explanation
  *       └──► needs other clusters, which this thread cannot query: shows the local result with a note
  *
- * The request fails if the name or type is invalid, or if only another cluster can answer. Running out of memory while
- * building a response results in SERVFAIL, as it does over DNS. */
+ * The request fails if the name or type is invalid, or if only another cluster can answer. */
 #include "dns/header.h"
 #include "api/http/native/native.h"
 
@@ -14,6 +13,7 @@
 #include "api/explain/explain.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "dns/message.h"
 #include "dns/wire.h"
 #include "nameserver/answer/answer.h"
@@ -90,30 +90,23 @@ static enum http_outcome explain(struct http_call *call, const char *const notes
     const struct render_context context = api_context(call);
     struct writer w = writer_json(j);
     struct err e;
-    switch (explain_name(&context, name, notes, &w, &e)) {
-    case 0:
-        return HTTP_RESPONDED;
-    case ERR_NOPERM:
-        return http_fail(call, 403, "%s", e.text);
-    case ERR_BADARG:
-        return http_fail(call, 400, "%s", e.text);
-    default:
-        return http_fail(call, 500, "%s", e.text);
-    }
+    int rc = explain_name(&context, name, notes, &w, &e);
+    if (rc != 0)
+        return http_fail(call, rc == ERR_NOPERM ? 403 : 400, "%s", e.text);
+    return HTTP_RESPONDED;
 }
 
 /* GET /v1/explain/NAME: responds with the reasons why the name does or does not resolve. */
 enum http_outcome api_explain(struct http_call *call)
 {
     struct json j;
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
+    api_begin(call, &j);
     json_open(&j, NULL, '{');
     return explain(call, (const char *[2]){NULL}, call->args[0], &j);
 }
 
 /* Returns false if `word` is an absolute DNS name of a service outside the client's scope, whether or not that service
- * exists, or if its lookup runs out of memory. Any other word is allowed. */
+ * exists. Any other word is allowed. */
 static bool may_read_word(struct http_call *call, const char *word, size_t len)
 {
     char text[DNS_NAME_TEXT_MAX];
@@ -126,8 +119,7 @@ static bool may_read_word(struct http_call *call, const char *word, size_t len)
         return true;
     dns_name_fold_exact(&name);
     publish_strip_own_subdomain(call->server->deps->publisher, &name);
-    if (publish_lookup(call->server->deps->publisher, &name, &match) != 0)
-        return false;
+    publish_lookup(call->server->deps->publisher, &name, &match);
     if (match.service_label[0] == '\0' || match.is_static)
         return true;
     if (match.is_service_static && match.service == NULL) /* A wildcard or DNAME may cover the name. */
@@ -174,8 +166,7 @@ static enum http_outcome respond(struct http_call *call, const struct query *q, 
     char rcode[MESSAGE_RCODE_MAX], name[DNS_NAME_TEXT_MAX];
     struct buf text = {0}, reason = {0};
     struct json j;
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
+    api_begin(call, &j);
     int rc = message_text(q->packet, len, &text, &reason, rcode);
     if (rc == 0) {
         json_open(&j, NULL, '{');
@@ -190,7 +181,7 @@ static enum http_outcome respond(struct http_call *call, const struct query *q, 
         else if (q->flags == 0)
             notes[1] = "DNS queries for this name fail over to other clusters.";
         explain(call, notes, dns_name_text(q->name.wire, name), &j);
-        bool is_explained = call->response != NULL && call->response->status == 200;
+        bool is_explained = call->response->status == 200;
         if (is_explained && !may_read_names(call, buf_cstr(&text)))
             http_fail(call, 403, "Permission denied");
     }
@@ -207,9 +198,7 @@ enum http_outcome api_query(struct http_call *call)
 {
     if (call->server->reader == NULL)
         return http_fail(call, 503, "this server does not serve DNS");
-    struct query *q = malloc(sizeof(*q));
-    if (q == NULL)
-        return http_fail_nomem(call);
+    struct query *q = xmalloc(sizeof(*q));
     call->state = q;
     call->free_state = free;
     if (!parse_request(call, q))

@@ -6,6 +6,7 @@
 #include "api/http/consul/consul.h"
 #include "api/http/native/native.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "control/notify/notify.h"
 #include "model/registry/override/override.h"
 
@@ -23,15 +24,13 @@ struct render_context api_context(const struct http_call *call)
                                    .client = &call->access};
 }
 
-bool api_begin(struct http_call *call, struct json *j)
+void api_begin(struct http_call *call, struct json *j)
 {
-    if (!http_response_begin(call, 200, "application/json"))
-        return false;
+    http_response_begin(call, 200, "application/json");
     http_response_header(call->response, "Cache-Control", "no-store");
     http_response_header(call->response, "X-Rollcall-Revision", "%" PRIu64,
                          registry_revision(call->server->deps->registry));
     *j = json_begin(&call->response->body, http_param(call, "pretty") != NULL);
-    return true;
 }
 
 /* ── reading ── */
@@ -58,8 +57,7 @@ enum http_outcome api_services(struct http_call *call)
     static const struct http_list_kind kind = {
         .bracket = '[', .service = list_service, .last = list_vanished, .lists_empty_services = true};
     struct json j;
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
+    api_begin(call, &j);
     return http_list(call, &kind);
 }
 
@@ -99,8 +97,7 @@ enum http_outcome api_service(struct http_call *call)
     struct json j;
     if (http_wait_if_unchanged(call, TOPIC_SERVICE, call->args[0], index))
         return HTTP_WAIT;
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
+    api_begin(call, &j);
     http_response_header(call->response, "X-Consul-Index", "%" PRIu64, index);
     return http_list_service(call, &kind, s);
 }
@@ -122,13 +119,10 @@ enum http_outcome api_host(struct http_call *call)
     struct json j;
     struct err e;
     call->free_state = free;
-    call->state = malloc(sizeof(struct override_host));
-    if (call->state == NULL)
-        return http_fail_nomem(call);
+    call->state = xmalloc(sizeof(struct override_host));
     if (override_host_parse(call->args[0], call->state, &e) != 0)
         return http_fail(call, 400, "%s", e.text);
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
+    api_begin(call, &j);
     return http_list(call, &kind);
 }
 
@@ -148,8 +142,7 @@ enum http_outcome api_overrides(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .other = write_next_override};
     struct json j;
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
+    api_begin(call, &j);
     return http_list(call, &kind);
 }
 
@@ -180,8 +173,7 @@ static enum http_outcome run_write(struct http_call *call, struct event ev)
     }
     if (call->result->u.reply.code != 0)
         return http_fail(call, status_of(call->result->u.reply.code), "%s", call->result->u.reply.text);
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
+    api_begin(call, &j);
     json_open(&j, NULL, '{');
     bool drains_host = ev.type == EVENT_OVERRIDE && ev.service == NULL && !ev.u.override.is_off;
     if (ev.type == EVENT_DRAIN || drains_host)
@@ -303,8 +295,7 @@ enum http_outcome api_silence(struct http_call *call)
             return http_fail(call, status_of(rc), "%s", e.text);
         return HTTP_EVENT;
     }
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
+    api_begin(call, &j);
     struct writer w = writer_json(&j);
     render_silences(&w, NULL, &context);
     return HTTP_RESPONDED;
@@ -329,11 +320,10 @@ enum http_outcome api_dismiss(struct http_call *call)
     if (rc != ERR_NOTFOUND)
         return http_fail(call, status_of(rc), "%s", e.text);
     struct json j;
-    if (api_begin(call, &j)) {
-        json_open(&j, NULL, '{');
-        json_bool(&j, "removed", false);
-        json_close(&j, '}');
-    }
+    api_begin(call, &j);
+    json_open(&j, NULL, '{');
+    json_bool(&j, "removed", false);
+    json_close(&j, '}');
     return HTTP_RESPONDED;
 }
 

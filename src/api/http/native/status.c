@@ -131,8 +131,7 @@ enum http_outcome api_metrics(struct http_call *call)
     const struct http_app *app = &call->server->app;
     if (app->collect == NULL)
         return http_fail(call, 503, "metrics are not available");
-    if (!http_response_begin(call, 200, "text/plain; version=0.0.4; charset=utf-8"))
-        return HTTP_RESPONDED;
+    http_response_begin(call, 200, "text/plain; version=0.0.4; charset=utf-8");
     app->collect(app->arg, &(struct metric_sink){.prometheus = &call->response->body});
     collect_services(call);
     return HTTP_RESPONDED;
@@ -179,8 +178,7 @@ enum http_outcome api_server(struct http_call *call)
     const struct http_server *s = call->server;
     const struct render_context context = api_context(call);
     struct json j;
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
+    api_begin(call, &j);
     struct writer w = writer_json(&j);
     writer_open_map(&w, NULL);
     writer_text(&w, "node", s->node);

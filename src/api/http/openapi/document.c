@@ -250,8 +250,7 @@ static void write_head(struct json *j, const char *version)
 
 static enum http_outcome openapi(struct http_call *call)
 {
-    if (!http_response_begin(call, 200, "application/json"))
-        return HTTP_RESPONDED;
+    http_response_begin(call, 200, "application/json");
     struct json j = json_begin(&call->response->body, http_param(call, "pretty") != NULL);
     json_open(&j, NULL, '{');
     write_head(&j, call->server->version);

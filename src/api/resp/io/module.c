@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "base/text/cstr.h"
 #include "api/resp/io/server.h"
+#include "base/xalloc.h"
 #include "control/store/options.h"
 #include "platform/sys/secret.h"
 
@@ -66,15 +67,10 @@ static void on_tested(void *arg, const struct notifier_result *r)
 static void start_test(void *self, const char *name, uint64_t request)
 {
     struct protocol_state *p = self;
-    struct pending_test *t = malloc(sizeof(*t));
+    struct pending_test *t = xmalloc(sizeof(*t));
     struct err e;
-    int rc;
-    if (t == NULL) {
-        rc = err_set_code(&e, ERR_NOMEM);
-    } else {
-        *t = (struct pending_test){.protocol = p, .request = request};
-        rc = notifiers_test(p->deps.alerting->notifiers, name, on_tested, t, &e);
-    }
+    *t = (struct pending_test){.protocol = p, .request = request};
+    int rc = notifiers_test(p->deps.alerting->notifiers, name, on_tested, t, &e);
     if (rc == 0)
         return; /* on_tested replies and frees `t`. */
     protocol_server_reply(p->server, request, write_error, &e);
@@ -108,17 +104,11 @@ static void on_flushed(struct flush_request *flush, uint64_t n_removed)
     free(pending);
 }
 
-/* Queues a flush. Replies to `request` when it completes, or at once if memory runs out. */
+/* Queues a flush. Replies to `request` when it completes. */
 static void start_flush(void *self, const struct dns_name *domain, const struct actor *actor, uint64_t request)
 {
     struct protocol_state *p = self;
-    struct pending_flush *pending = malloc(sizeof(*pending));
-    if (pending == NULL) {
-        struct err e;
-        err_set_code(&e, ERR_NOMEM);
-        protocol_server_reply(p->server, request, write_error, &e);
-        return;
-    }
+    struct pending_flush *pending = xmalloc(sizeof(*pending));
     *pending = (struct pending_flush){
         .flush = {.domain = *domain, .on_done = on_flushed}, .protocol = p, .request = request, .actor = *actor};
     flusher_submit(p->deps.flusher, &pending->flush);
@@ -222,18 +212,15 @@ static void reloaded(void *self, const struct module_settings *settings)
         log_event(LOG_LEVEL_ERROR, "certificate_invalid", "reason", e.text, NULL);
 }
 
-int protocol_module_start(struct protocol_state *p, const struct protocol_module_deps *deps,
-                          const struct module_settings *settings, struct err *e)
+void protocol_module_start(struct protocol_state *p, const struct protocol_module_deps *deps,
+                           const struct module_settings *settings)
 {
     p->deps = *deps;
     p->tasks = (struct command_tasks){.arg = p, .test = start_test, .flush = start_flush, .forget = start_forget};
-    int rc = protocol_server_new(deps, &p->tasks, &p->server);
-    if (rc != 0)
-        return rc;
+    p->server = protocol_server_new(deps, &p->tasks);
     reloaded(p, settings);
-    for (size_t i = 0; rc == 0 && i < deps->sockets->registry.n; i++)
-        rc = protocol_server_listen(p->server, deps->sockets->registry.fds[i]);
-    return rc;
+    for (size_t i = 0; i < deps->sockets->registry.n; i++)
+        protocol_server_listen(p->server, deps->sockets->registry.fds[i]);
 }
 
 struct tls *protocol_module_node_tls(const struct protocol_state *p)

@@ -29,9 +29,9 @@ struct protocol_module_deps {
 };
 
 extern const struct module protocol_module;
-/* Creates the protocol server and starts to accept connections on its sockets. Returns 0 or ERR_NOMEM. */
-int protocol_module_start(struct protocol_state *p, const struct protocol_module_deps *deps,
-                          const struct module_settings *settings, struct err *e) MUST_CHECK;
+/* Creates the protocol server and starts to accept connections on its sockets. */
+void protocol_module_start(struct protocol_state *p, const struct protocol_module_deps *deps,
+                           const struct module_settings *settings);
 /* Returns the TLS settings for connections to other nodes, or NULL for cleartext. A reload invalidates the result. */
 struct tls *protocol_module_node_tls(const struct protocol_state *p);
 

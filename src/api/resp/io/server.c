@@ -21,6 +21,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/xalloc.h"
 #include "platform/net/sockopt.h"
 #include "base/minmax.h"
 #include "api/resp/io/server_private.h"
@@ -44,44 +45,30 @@ void protocol_server_counts(const struct protocol_server *c, struct protocol_cou
 /* ── connection slots ── */
 
 /* Doubles the array of connection slots, and makes the new ones the free list, which must be empty. */
-static int grow_slots(struct protocol_server *c)
+static void grow_slots(struct protocol_server *c)
 {
     uint32_t n = c->n_slots == 0 ? SLOTS_MIN : c->n_slots * 2;
-    struct conn_slot *slots = reallocarray(c->slots, n, sizeof(*slots));
 
-    if (slots == NULL)
-        return ERR_NOMEM;
-    c->slots = slots;
+    c->slots = xreallocarray(c->slots, n, sizeof(*c->slots));
     for (uint32_t i = c->n_slots; i < n; i++)
-        slots[i] = (struct conn_slot){.generation = 1, .next_free = i + 1 < n ? i + 1 : NO_SLOT};
+        c->slots[i] = (struct conn_slot){.generation = 1, .next_free = i + 1 < n ? i + 1 : NO_SLOT};
     c->free_slot = c->n_slots;
     c->n_slots = n;
-    return 0;
 }
 
-/* Creates a connection in a free slot, which may evict another. After ERR_NOMEM, the caller still owns `fd`. After 0 it
- * does not, even if the admission control failed and the connection was closed again. */
-static int add_client(struct protocol_server *c, int fd, bool is_unix)
+/* Creates a connection in a free slot, which may evict another. The connection owns `fd`. */
+static void add_client(struct protocol_server *c, int fd, bool is_unix)
 {
-    uint32_t slot;
-    struct conn *conn;
-
-    if (c->free_slot == NO_SLOT) {
-        if (grow_slots(c) != 0)
-            return ERR_NOMEM;
-    }
-    slot = c->free_slot;
-    conn = conn_new(c, fd, slot);
-    if (conn == NULL)
-        return ERR_NOMEM;
+    if (c->free_slot == NO_SLOT)
+        grow_slots(c);
+    uint32_t slot = c->free_slot;
+    struct conn *conn = conn_new(c, fd, slot);
     c->free_slot = c->slots[slot].next_free;
     c->slots[slot].conn = conn;
     c->counts.open++;
     c->counts.accepted++;
     conn->is_unix = is_unix;
-    if (admission_add(&c->admission, &conn->admission, conn->client.access.address) != 0)
-        conn_release(conn);
-    return 0;
+    admission_add(&c->admission, &conn->admission, conn->client.access.address);
 }
 
 /* Frees the connection and its slot without reporting the disconnect. */
@@ -115,9 +102,11 @@ void conn_release(struct conn *conn)
 
 /* ── accepting ── */
 
-/* Sends an encoded error to a client that gets no connection slot, and closes `fd`. */
-static void refuse(struct protocol_server *c, int fd, const char *reply)
+/* Called with a new connection when the process has run out of file descriptors. Sends an error and closes it. */
+static void on_refused(void *server, int fd, int kind)
 {
+    static const char reply[] = "-LIMIT the server has no more file descriptors; try again later\r\n";
+    struct protocol_server *c = server;
     char discarded[1024];
 
     /* Drain pending input first: closing with unread data resets the connection before the client reads the error. */
@@ -125,12 +114,6 @@ static void refuse(struct protocol_server *c, int fd, const char *reply)
     (void)!send(fd, reply, strlen(reply), MSG_NOSIGNAL | MSG_DONTWAIT);
     close(fd);
     c->counts.refused++;
-}
-
-/* Called with a new connection when the process has run out of file descriptors. Sends an error and closes it. */
-static void on_refused(void *server, int fd, int kind)
-{
-    refuse(server, fd, "-LIMIT the server has no more file descriptors; try again later\r\n");
 }
 
 /* Frees a connection that the admission control has removed. First sends the encoded error `reply`, if that is safe. */
@@ -167,19 +150,16 @@ void conn_charge_buffers(struct conn *conn)
     }
 }
 
-/* Called with each new connection. Adds it to the server, which may evict another, or refuses it if memory runs out. */
+/* Called with each new connection. Adds it to the server, which may evict another. */
 static void on_accepted(void *server, int fd, const struct sockaddr_storage *from, socklen_t len, int kind)
 {
-    struct protocol_server *c = server;
-
     tune_connection(fd);
-    if (add_client(c, fd, from->ss_family == AF_UNIX) != 0)
-        refuse(c, fd, "-UNAVAILABLE out of memory\r\n");
+    add_client(server, fd, from->ss_family == AF_UNIX);
 }
 
-int protocol_server_listen(struct protocol_server *c, int fd)
+void protocol_server_listen(struct protocol_server *c, int fd)
 {
-    return listeners_add(&c->listeners, fd, 0);
+    listeners_add(&c->listeners, fd, 0);
 }
 
 /* ── event loop iterations ── */
@@ -257,14 +237,11 @@ void protocol_server_flush(struct protocol_server *c)
 
 /* ── lifecycle ── */
 
-int protocol_server_new(const struct protocol_module_deps *deps, const struct command_tasks *tasks,
-                        struct protocol_server **out)
+struct protocol_server *protocol_server_new(const struct protocol_module_deps *deps, const struct command_tasks *tasks)
 {
     const struct core_deps *parts = core_deps(deps->core);
-    struct protocol_server *c = calloc(1, sizeof(*c));
+    struct protocol_server *c = xcalloc(1, sizeof(*c));
 
-    if (c == NULL)
-        return ERR_NOMEM;
     admission_init(&c->admission, on_evicted);
     c->loop = deps->loop;
     c->main_loop = deps->main_loop;
@@ -302,8 +279,7 @@ int protocol_server_new(const struct protocol_module_deps *deps, const struct co
                    &(struct listeners_callbacks){.accepted = on_accepted, .refused = on_refused, .arg = c});
     ev_timer_init(&c->linger, on_linger, 0., 0.);
     resp_request_init(&c->request);
-    *out = c;
-    return 0;
+    return c;
 }
 
 void protocol_server_free(struct protocol_server *c)

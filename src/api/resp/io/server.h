@@ -26,13 +26,12 @@ struct protocol_server;
 #define PROTOCOL_REPLY_MAX   (32 * 1024 * 1024) /* bytes; a larger reply that is not streamed becomes -LIMIT */
 
 /* Creates a server without listeners, and registers it with the core as a receiver of replies. Borrows `tasks` and
- * the objects in `deps`. Configure the server before adding listeners. Returns 0 or ERR_NOMEM. */
-int protocol_server_new(const struct protocol_module_deps *deps, const struct command_tasks *tasks,
-                        struct protocol_server **out) MUST_CHECK;
+ * the objects in `deps`. Configure the server before adding listeners. */
+struct protocol_server *protocol_server_new(const struct protocol_module_deps *deps, const struct command_tasks *tasks);
 /* Closes all connections without reporting the disconnects to the core. Call before core_free. Accepts NULL. */
 void protocol_server_free(struct protocol_server *c);
-/* Adds a non-blocking listening socket, which the caller closes after freeing the server. Returns 0 or ERR_NOMEM. */
-int protocol_server_listen(struct protocol_server *c, int fd) MUST_CHECK;
+/* Adds a non-blocking listening socket, which the caller closes after freeing the server. */
+void protocol_server_listen(struct protocol_server *c, int fd);
 /* Applies new settings from the next request on. Borrows `registry`. */
 void protocol_server_configure(struct protocol_server *c, uint32_t max_clients,
                                const struct registry_options *registry);

@@ -13,7 +13,7 @@
  *
  * After a framing error, the server sends an error and closes the connection. It lingers until the client stops
  * sending, because closing with unread data would reset the connection and lose the error. A connection is also dropped
- * if memory runs out, or if its watch falls behind the change log. */
+ * if its output exceeds the limit, or if its watch falls behind the change log. */
 #include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,6 +21,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/xalloc.h"
 #include "platform/net/acl.h"
 #include "api/resp/io/server_private.h"
 #include "api/resp/listing.h"
@@ -44,10 +45,8 @@ static void record_address(struct command_client *client, int fd)
 
 struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot)
 {
-    struct conn *c = calloc(1, sizeof(*c));
+    struct conn *c = xcalloc(1, sizeof(*c));
 
-    if (c == NULL)
-        return NULL;
     c->server = server;
     c->slot = slot;
     list_init(&c->dirty);
@@ -156,9 +155,7 @@ static void handle_input(struct conn *c, char *data, size_t len)
     if (done == len)
         return;
     buf_append(&c->in, data + done, len - done);
-    if (c->in.failed)
-        conn_abort(c);
-    else if (has_buffered)
+    if (has_buffered)
         run_buffered(c, false);
 }
 
@@ -239,13 +236,12 @@ void conn_reply_with(struct conn *c, uint32_t seq, void (*write)(struct resp_wri
     struct buf text;
     struct resp_writer w = conn_writer(c, &text);
     struct resp_writer out = conn_writer(c, &c->out);
-    int rc = ERR_NOMEM;
 
     buf_init(&text, PROTOCOL_REPLY_MAX);
     write(&w, arg);
     if (!text.failed)
-        rc = reply_fifo_fill_ready(&c->pending, seq, text.data, text.len, &out);
-    if (rc != 0 || c->out.failed)
+        reply_fifo_fill_ready(&c->pending, seq, text.data, text.len, &out);
+    if (text.failed || c->out.failed)
         conn_abort(c);
     buf_fini(&text);
     conn_mark_dirty(c);

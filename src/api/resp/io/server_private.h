@@ -121,8 +121,7 @@ uint64_t conn_queue(const struct conn *c);
 bool conn_is_input_blocked(const struct conn *c);
 
 /* server_conn.c */
-/* Creates the state of a connection with anonymous rights, and starts to read from `fd`, which it then owns. Returns
- * NULL if memory runs out. */
+/* Creates the state of a connection with anonymous rights, and starts to read from `fd`, which it then owns. */
 struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot);
 void conn_free(struct conn *c); /* frees the memory and socket but not the slot; see conn_release */
 /* Queues the connection for a flush at the end of the event loop iteration. */

@@ -43,18 +43,16 @@ static struct buf *reply_begin(struct conn *c, size_t *mark)
 }
 
 /* Completes the reply that starts at offset `mark` of the buffer from reply_begin. A reply in the scratch buffer is
- * queued behind the pending ones. Schedules a flush, and aborts the connection if memory runs out. */
+ * queued behind the pending ones. Schedules a flush, and aborts the connection if not even an error fits. */
 static void reply_end(struct conn *c, struct buf *out, size_t mark)
 {
     bool must_queue = out != &c->out;
 
     replace_oversized_reply(c, out, mark);
-    if (out->failed) {
+    if (out->failed)
         conn_abort(c);
-    } else if (must_queue) {
-        if (reply_fifo_push_ready(&c->pending, out->data, out->len) != 0)
-            conn_abort(c);
-    }
+    else if (must_queue)
+        reply_fifo_push_ready(&c->pending, out->data, out->len);
     conn_mark_dirty(c);
 }
 
@@ -90,15 +88,14 @@ static void batch_renewal(struct protocol_server *server, const struct event *ev
     }
 }
 
-/* Reserves a position in the reply queue and sets *seq to it. A proxied request is only counted, and *seq becomes the
- * peer's request number. Returns 0 or ERR_NOMEM. */
-static int reserve_reply(struct conn *c, const struct event *ev, uint32_t *seq)
+/* Reserves a position in the reply queue and returns it. A proxied request is only counted, and the result is the
+ * peer's request number. */
+static uint32_t reserve_reply(struct conn *c, const struct event *ev)
 {
     if (!ev->is_proxied)
-        return reply_fifo_push(&c->pending, ev->type, seq);
-    *seq = (uint32_t)ev->request;
+        return reply_fifo_push(&c->pending, ev->type);
     c->n_proxied++;
-    return 0;
+    return (uint32_t)ev->request;
 }
 
 /* Returns the request ID for the core, which encodes the connection's slot, its generation and `seq`. */
@@ -109,23 +106,18 @@ static uint64_t request_number(const struct conn *c, uint32_t seq)
 }
 
 /* Reserves the event's reply, submits the event to the core and releases its references. A renewal only joins the batch
- * for run_renewals; any other event submits that batch first. Aborts the connection if memory runs out. */
+ * for run_renewals; any other event submits that batch first. */
 static void run_event(struct conn *c, struct event *ev)
 {
     struct protocol_server *server = c->server;
-    uint32_t seq;
 
     if (ev->type != EVENT_RENEW || server->n_renewals == RENEWAL_BATCH)
         run_renewals(server);
-    if (reserve_reply(c, ev, &seq) != 0) {
-        conn_abort(c);
-    } else {
-        ev->request = request_number(c, seq);
-        if (ev->type == EVENT_RENEW)
-            batch_renewal(server, ev);
-        else
-            core_event(server->core, ev, server->shared.time);
-    }
+    ev->request = request_number(c, reserve_reply(c, ev));
+    if (ev->type == EVENT_RENEW)
+        batch_renewal(server, ev);
+    else
+        core_event(server->core, ev, server->shared.time);
     command_event_release(ev);
 }
 
@@ -133,11 +125,9 @@ static void run_event(struct conn *c, struct event *ev)
 static void run_task(struct conn *c, enum command_outcome outcome, const struct command_call *call)
 {
     const struct command_tasks *tasks = c->server->shared.tasks;
-    uint32_t seq;
+    uint32_t seq = reply_fifo_push(&c->pending, EVENT_SYNC); /* The type is unused, as the reply arrives encoded. */
 
-    if (reply_fifo_push(&c->pending, EVENT_SYNC, &seq) != 0) /* The type is unused, as the reply arrives encoded. */
-        conn_abort(c);
-    else if (outcome == COMMAND_TEST)
+    if (outcome == COMMAND_TEST)
         tasks->test(tasks->arg, call->argv[2].text, request_number(c, seq));
     else if (outcome == COMMAND_FORGET)
         tasks->forget(tasks->arg, call->argv[1].text, &c->client.access.actor, request_number(c, seq));

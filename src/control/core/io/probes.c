@@ -185,11 +185,11 @@ static void guard_fini(struct guard *g)
 }
 
 /* Rebuilds the guard, which restricts the targets of probes, from the addresses of this host, its listeners, its peers
- * and etcd. Does nothing within GUARD_TTL_MS of a success. Returns 0, or ERR_NOMEM and keeps the old guard. */
-static int refresh_guard(struct probes *p, struct err *e)
+ * and etcd. Does nothing within GUARD_TTL_MS of the last rebuild. */
+static void refresh_guard(struct probes *p)
 {
     if (p->deps.time->mono_ms < p->guard_expiry_ms)
-        return 0;
+        return;
     const struct sockets *s = p->deps.sockets;
     struct guard next = {.config = p->guard.config};
     add_endpoints(&next, GUARD_LISTENER, s->dns, s->n_dns);
@@ -198,14 +198,9 @@ static int refresh_guard(struct probes *p, struct err *e)
     add_endpoints(&next, GUARD_LISTENER, s->http_tls.at, s->http_tls.n);
     add_cluster(&next, p);
     add_own_addresses(&next, p->deps.hostnet);
-    if (next.own.failed || next.endpoints.failed) {
-        guard_fini(&next);
-        return err_set_code(e, ERR_NOMEM);
-    }
     guard_fini(&p->guard);
     p->guard = next;
     p->guard_expiry_ms = p->deps.time->mono_ms + GUARD_TTL_MS;
-    return 0;
 }
 
 /* Returns whether the address leads to this host, or to its containers or virtual machines. */
@@ -250,10 +245,8 @@ void probes_run(struct probes *p, const struct probe_job *job)
         return;
     }
     warn_if_overloaded(p, job);
-    int rc = refresh_guard(p, &e);
-    if (rc == 0)
-        rc = prober_start(p->prober, job, &e);
-    if (rc != 0)
+    refresh_guard(p);
+    if (prober_start(p->prober, job, &e) != 0)
         on_done(p, job->probe, &(struct probe_result){.status = CHECK_NONE, .summary = e.text});
 }
 
@@ -269,8 +262,7 @@ static int verify_targets(void *arg, const struct event *ev, struct err *e)
         job.check_spec = &job.spec->more->checks[k];
         if (job.check_spec->type == CHECK_TTL)
             continue;
-        if (refresh_guard(p, NULL) != 0)
-            continue; /* The check is judged when it is probed. */
+        refresh_guard(p);
         target_init(&t, &job, &p->guard);
         const char *address = target_address(&t, t.host);
         /* localhost is denied only if both of its addresses are. */

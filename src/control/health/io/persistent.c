@@ -12,6 +12,7 @@
 #include "base/io/clock.h"
 #include "base/io/timer.h"
 #include "base/list.h"
+#include "base/xalloc.h"
 
 #define WAIT_MIN_MS     100 /* A second connection may take this much longer than the first, plus a quarter. */
 #define RESPONSE_MAX_MS 600 /* With a slower target, a test could delay the next probe by more than its timeout. */
@@ -110,16 +111,13 @@ static void on_expiry(struct ev_loop *loop, ev_timer *timer, int events)
         pool_entry_free(entry);
 }
 
-/* Returns NULL if out of memory. */
 static struct persistent_entry *find_or_add(struct persistent_pool *pool, uint64_t endpoint)
 {
     struct persistent_entry *entry =
         map_entry(map_first(&pool->by_endpoint, endpoint), offsetof(struct persistent_entry, node));
     if (entry != NULL)
         return entry;
-    entry = calloc(1, sizeof(*entry));
-    if (entry == NULL)
-        return NULL;
+    entry = xcalloc(1, sizeof(*entry));
     entry->pool = pool;
     list_init(&entry->kept);
     list_init(&entry->opened);
@@ -147,8 +145,6 @@ static void count_test(struct persistent_entry *entry, uint64_t cost_ms)
 struct persistent_entry *persistent_begin(struct persistent_pool *pool, uint64_t endpoint)
 {
     struct persistent_entry *entry = find_or_add(pool, endpoint);
-    if (entry == NULL)
-        return NULL;
     ev_timer_again(loop_of(entry), &entry->expiry);
     if (entry->stage != STAGE_IDLE)
         return NULL;
@@ -165,17 +161,14 @@ static void start_waiting(struct persistent_entry *entry)
     timer_restart_from_now(loop_of(entry), &entry->wait, entry->wait_ms);
 }
 
-int persistent_add_socket(struct persistent_entry *entry, int fd)
+void persistent_add_socket(struct persistent_entry *entry, int fd)
 {
-    struct pooled_socket *s = malloc(sizeof(*s));
-    if (s == NULL)
-        return ERR_NOMEM;
+    struct pooled_socket *s = xmalloc(sizeof(*s));
     s->fd = fd;
     list_push(&entry->opened, &s->link);
     map_insert(&entry->pool->by_fd, &s->node, fd_hash(fd));
     idle_watch(entry->pool->connections, fd, entry->node.hash);
     start_waiting(entry);
-    return 0;
 }
 
 /* Puts the connection that the transfer has left open in the place of the kept one. Returns true if it needs a test,

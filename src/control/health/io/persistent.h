@@ -30,7 +30,6 @@ enum persistent_outcome {
     PERSISTENT_REFUSED, /* It could not connect, so the next response may come from a new process. */
 };
 
-/* Returns 0 or ERR_NOMEM. persistent_pool_fini is safe after an error, and on a zeroed struct. */
 void persistent_pool_init(struct persistent_pool *pool, struct idle_connections *connections);
 /* Call it after libcurl has closed all sockets. */
 void persistent_pool_fini(struct persistent_pool *pool);
@@ -38,12 +37,11 @@ void persistent_pool_fini(struct persistent_pool *pool);
 void persistent_pool_forget_socket(struct persistent_pool *pool, int fd);
 
 /* Reserves the endpoint's connection for a transfer, until persistent_end. Returns NULL if the transfer must instead
- * open a connection of its own and close it: another transfer is running, no test is allowed yet, or memory has run
- * out. */
+ * open a connection of its own and close it: another transfer is running, or no test is allowed yet. */
 struct persistent_entry *persistent_begin(struct persistent_pool *pool, uint64_t endpoint);
 /* Records and watches a socket that the transfer has opened. Unless the transfer ends soon, the previous connection is
- * released, because the target may be waiting for that. Returns 0 or ERR_NOMEM. */
-int persistent_add_socket(struct persistent_entry *entry, int fd) MUST_CHECK;
+ * released, because the target may be waiting for that. */
+void persistent_add_socket(struct persistent_entry *entry, int fd);
 /* Ends a transfer that took `elapsed_ms`. Returns true if the caller must now run the test: repeat the request on a new
  * connection, and call persistent_end again. Otherwise `entry` is no longer valid. */
 bool persistent_end(struct persistent_entry *entry, enum persistent_outcome outcome, uint64_t elapsed_ms) MUST_CHECK;

@@ -14,6 +14,7 @@
 #include "base/io/clock.h"
 #include "base/list.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "control/health/io/lookups.h"
 #include "control/health/io/result.h"
 #include "platform/net/dial.h"
@@ -158,9 +159,7 @@ static void on_stream_data(struct ev_loop *loop, ev_io *io, int events)
         return;
     }
     buf_append(response, part, (size_t)len);
-    if (response->failed)
-        finish(x, result_unknown("out of memory"));
-    else if (matches(x, response->data, response->len, searched_len))
+    if (matches(x, response->data, response->len, searched_len))
         finish(x, result_passing(MATCH));
     else if (response->len == RESPONSE_MAX)
         finish(x, result_error(MISMATCH));
@@ -194,7 +193,7 @@ static void on_stream_ready(struct ev_loop *loop, ev_io *io, int events)
         finish(x, result_passing("connected"));
 }
 
-/* Returns 0, ERR_NOMEM, or ERR_BADARG if the CA file is invalid. */
+/* Returns 0, ERR_NOMEM from OpenSSL, or ERR_BADARG if the CA file is invalid. */
 static int start_tls(struct exchange_attempt *x, struct err *e)
 {
     struct tls **context = &x->prober->tls[x->spec->is_insecure];
@@ -291,9 +290,7 @@ static uint32_t dial_timeout_ms(const struct exchange_attempt *x, const struct p
 int probe_exchange_start(struct probe_exchange *p, const struct probe_job *job, const struct probe_target *target,
                          struct err *e)
 {
-    struct exchange_attempt *x = malloc(sizeof(*x));
-    if (x == NULL)
-        return err_set(e, ERR_NOMEM, "cannot start the probe: out of memory");
+    struct exchange_attempt *x = xmalloc(sizeof(*x));
     *x = (struct exchange_attempt){.prober = p, .probe = job->probe, .spec = job->check_spec, .target = *target};
     x->timeout_ms = job->check_spec->timeout_ms;
     x->started_ms = clock_mono_ms();
@@ -319,28 +316,19 @@ int probe_exchange_start(struct probe_exchange *p, const struct probe_job *job, 
     return 0;
 }
 
-int probe_exchange_new(const struct prober_options *o, struct probe_exchange **out)
+struct probe_exchange *probe_exchange_new(const struct prober_options *o)
 {
-    struct probe_exchange *p = malloc(sizeof(*p));
-    if (p == NULL)
-        return ERR_NOMEM;
+    struct probe_exchange *p = xmalloc(sizeof(*p));
     *p = (struct probe_exchange){
         .loop = o->loop, .lookups = o->lookups, .done = o->done, .cost = o->cost, .arg = o->arg};
     list_init(&p->running);
     if (o->ca_file != NULL)
-        p->ca_file = strdup(o->ca_file);
-    if (o->ca_file != NULL && p->ca_file == NULL) {
-        free(p);
-        return ERR_NOMEM;
-    }
-    *out = p;
-    return 0;
+        p->ca_file = xstrdup(o->ca_file);
+    return p;
 }
 
 void probe_exchange_free(struct probe_exchange *p)
 {
-    if (p == NULL)
-        return;
     LIST_WHILE_FIRST (struct exchange_attempt, first, &p->running, link)
         exchange_free(first);
     tls_free(p->tls[0]);

@@ -12,9 +12,9 @@
 
 struct probe_exchange;
 
-/* Uses the options loop, ca_file (copied), lookups, done, cost and arg. Returns 0 or ERR_NOMEM. */
-int probe_exchange_new(const struct prober_options *o, struct probe_exchange **out) MUST_CHECK;
-/* Cancels running probes. Accepts NULL. */
+/* Uses the options loop, ca_file (copied), lookups, done, cost and arg. */
+struct probe_exchange *probe_exchange_new(const struct prober_options *o);
+/* Cancels running probes. */
 void probe_exchange_free(struct probe_exchange *p);
 /* Starts a probe, whose result goes to the `done` callback later. Returns 0, or an error after which `done` is not
  * called. */

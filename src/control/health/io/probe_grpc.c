@@ -17,6 +17,7 @@
 #include "base/io/timer.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "base/xalloc.h"
 #include "control/health/io/connect_watch.h"
 #include "control/health/io/idle.h"
 #include "control/health/io/lookups.h"
@@ -230,7 +231,8 @@ static void on_ended(void *arg, const struct grpc_end *end)
     finish(p, result);
 }
 
-/* Sends the health request on the probe's connection; on_ended gets the result. Returns false if out of memory. */
+/* Sends the health request on the probe's connection; on_ended gets the result. Returns false if nghttp2 is out of
+ * memory. */
 static bool start_call(struct probe *p)
 {
     struct grpc_request r = {
@@ -299,7 +301,7 @@ static uint64_t connection_key(const struct probe *p, const struct grpc_options 
     return hash_bytes(o->server_name, strlen(o->server_name), key);
 }
 
-/* Gives an idle connection to the probe, and starts the health call on it. Returns 0 or ERR_NOMEM. */
+/* Gives an idle connection to the probe, and starts the health call on it. Returns 0, or ERR_NOMEM from nghttp2. */
 static int reuse_connection(struct probe *p, struct connection *c, struct err *e)
 {
     connection_leave_idle(c);
@@ -333,9 +335,7 @@ static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct 
     int rc = get_tls(g, spec, &o.tls, e);
     if (rc != 0)
         return rc;
-    c = malloc(sizeof(*c));
-    if (c == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    c = xmalloc(sizeof(*c));
     *c = (struct connection){.prober = g, .probe = p, .key = key, .endpoint = job->endpoint};
     ev_init(&c->expiry, on_expiry);
     c->expiry.data = c;
@@ -351,9 +351,7 @@ static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct 
 int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, const struct probe_target *target,
                      struct err *e)
 {
-    struct probe *p = calloc(1, sizeof(*p));
-    if (p == NULL)
-        return err_set(e, ERR_NOMEM, "cannot start the probe: out of memory");
+    struct probe *p = xcalloc(1, sizeof(*p));
     Pb__HealthCheckRequest m;
     pb__health_check_request__init(&m);
     m.service = (char *)(uintptr_t)job->check_spec->path;
@@ -379,11 +377,9 @@ int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, const st
 
 /* ── lifecycle ── */
 
-int probe_grpc_new(const struct prober_options *o, struct probe_grpc **out)
+struct probe_grpc *probe_grpc_new(const struct prober_options *o)
 {
-    struct probe_grpc *g = calloc(1, sizeof(*g));
-    if (g == NULL)
-        return ERR_NOMEM;
+    struct probe_grpc *g = xcalloc(1, sizeof(*g));
     list_init(&g->running);
     g->loop = o->loop;
     g->lookups = o->lookups;
@@ -393,20 +389,12 @@ int probe_grpc_new(const struct prober_options *o, struct probe_grpc **out)
     g->cost = o->cost;
     g->arg = o->arg;
     if (o->ca_file != NULL)
-        g->ca_file = strdup(o->ca_file);
-    bool lacks_ca_file = o->ca_file != NULL && g->ca_file == NULL;
-    if (lacks_ca_file) {
-        probe_grpc_free(g);
-        return ERR_NOMEM;
-    }
-    *out = g;
-    return 0;
+        g->ca_file = xstrdup(o->ca_file);
+    return g;
 }
 
 void probe_grpc_free(struct probe_grpc *g)
 {
-    if (g == NULL)
-        return;
     LIST_WHILE_FIRST (struct probe, first, &g->running, link)
         probe_free(first);
     MAP_FOR_EACH_SAFE (struct connection, c, &g->idle, node)

@@ -7,10 +7,10 @@
 
 struct probe_grpc;
 
-/* Creates the prober for gRPC checks. Uses the options loop, ca_file (copied), seed, lookups, idle, done, cost and arg.
- * Returns 0 or ERR_NOMEM. */
-int probe_grpc_new(const struct prober_options *o, struct probe_grpc **out) MUST_CHECK;
-/* Cancels running probes. Accepts NULL. */
+/* Creates the prober for gRPC checks. Uses the options loop, ca_file (copied), seed, lookups, idle, done, cost and
+ * arg. */
+struct probe_grpc *probe_grpc_new(const struct prober_options *o);
+/* Cancels running probes. */
 void probe_grpc_free(struct probe_grpc *p);
 /* Starts a CHECK_GRPC or CHECK_GRPCS probe, whose result goes to the `done` callback later. Returns 0, or an error
  * after which `done` is not called. */

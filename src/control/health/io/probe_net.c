@@ -26,6 +26,7 @@
 #include "base/io/clock.h"
 #include "base/list.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "control/health/io/connect_watch.h"
 #include "control/health/io/idle.h"
 #include "control/health/io/lookups.h"
@@ -192,12 +193,8 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
         t->open_errno = errno;
         return CURL_SOCKET_BAD;
     }
-    if (t->persistent != NULL && persistent_add_socket(t->persistent, t->fd) != 0) {
-        close(t->fd);
-        t->fd = -1;
-        t->open_errno = ENOMEM;
-        return CURL_SOCKET_BAD;
-    }
+    if (t->persistent != NULL)
+        persistent_add_socket(t->persistent, t->fd);
     t->is_unanswered = false;
     if (t->is_hidden)
         hide_connection(t->fd);
@@ -272,7 +269,7 @@ static bool set_common(struct probe_transfer *t)
            curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK;
 }
 
-/* Takes a spare transfer, or creates one. The result is in no list. Returns NULL if out of memory. */
+/* Takes a spare transfer, or creates one. The result is in no list. Returns NULL if libcurl is out of memory. */
 static struct probe_transfer *transfer_get(struct probe_net *n)
 {
     if (n->n_spare > 0) {
@@ -281,9 +278,7 @@ static struct probe_transfer *transfer_get(struct probe_net *n)
         n->n_spare--;
         return t;
     }
-    struct probe_transfer *t = calloc(1, sizeof(*t));
-    if (t == NULL)
-        return NULL;
+    struct probe_transfer *t = xcalloc(1, sizeof(*t));
     list_init(&t->link);
     t->prober = n;
     t->easy = curl_easy_init();
@@ -296,7 +291,7 @@ static struct probe_transfer *transfer_get(struct probe_net *n)
 
 static curl_done_fn on_done;
 
-/* Selects the libcurl multi handle (shard) for a target, creating it if needed. Returns 0 or ERR_NOMEM.
+/* Selects the libcurl multi handle (shard) for a target, creating it if needed. Returns 0, or ERR_NOMEM from libcurl.
  *
  * libcurl 7.88 scans all cached connections every second and again for each dead one, and scans its DNS cache for each
  * transfer. With 10,000 targets in one handle, a probe costs 1 ms and a failure of all targets takes minutes. Targets
@@ -321,7 +316,7 @@ static int get_or_create_shard(struct probe_net *n, const struct probe_request *
 }
 
 /* Sets the libcurl options for TLS and for the connection. A TLS check, or one in Consul's mode, resumes no TLS
- * session, which would hide an expired certificate. Returns false if out of memory. */
+ * session, which would hide an expired certificate. Returns false if libcurl is out of memory. */
 static bool set_connection_options(const struct probe_net *n, struct probe_transfer *t)
 {
     const struct probe_request *r = &t->request;
@@ -340,7 +335,7 @@ static bool set_connection_options(const struct probe_net *n, struct probe_trans
            curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, connects_only) == CURLE_OK;
 }
 
-/* Sends the current request. Returns 0 or ERR_NOMEM. */
+/* Sends the current request. Returns 0, or ERR_NOMEM from libcurl. */
 static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_t now_ms)
 {
     t->fd = -1;
@@ -414,7 +409,7 @@ static void finish(struct probe_net *n, struct probe_transfer *t, CURLcode code,
 }
 
 /* Sends the current request again, after a late connection was discarded. Ends the probe instead if its
- * deadline has passed or memory runs out. */
+ * deadline has passed or libcurl runs out of memory. */
 static void restart(struct probe_net *n, struct probe_transfer *t)
 {
     uint64_t now_ms = clock_mono_ms();
@@ -474,9 +469,6 @@ static void report_cost(struct probe_net *n, const struct probe_transfer *t, CUR
 static CURLcode corrected_code(struct probe_transfer *t, CURLcode code, long http_status)
 {
     const struct probe_request *r = &t->request;
-    if (r->body.failed || r->location.failed)
-        return CURLE_OUT_OF_MEMORY;
-
     curl_off_t responded_us = 0;
     curl_easy_getinfo(t->easy, CURLINFO_STARTTRANSFER_TIME_T, &responded_us);
     bool has_partial_header = responded_us > 0 && !r->is_header_complete && !is_connect_only(r->spec);
@@ -606,11 +598,9 @@ int probe_net_start(struct probe_net *n, const struct probe_job *job, const stru
 
 /* ── lifecycle ── */
 
-int probe_net_new(const struct prober_options *o, struct probe_net **out)
+struct probe_net *probe_net_new(const struct prober_options *o)
 {
-    struct probe_net *n = calloc(1, sizeof(*n));
-    if (n == NULL)
-        return ERR_NOMEM;
+    struct probe_net *n = xcalloc(1, sizeof(*n));
     list_init(&n->running);
     list_init(&n->spare);
     n->loop = o->loop;
@@ -621,15 +611,9 @@ int probe_net_new(const struct prober_options *o, struct probe_net **out)
     n->done = o->done;
     n->arg = o->arg;
     if (o->ca_file != NULL)
-        n->ca_file = strdup(o->ca_file);
-    bool lacks_ca_file = o->ca_file != NULL && n->ca_file == NULL;
+        n->ca_file = xstrdup(o->ca_file);
     persistent_pool_init(&n->pool, o->idle);
-    if (lacks_ca_file) {
-        probe_net_free(n);
-        return ERR_NOMEM;
-    }
-    *out = n;
-    return 0;
+    return n;
 }
 
 static void free_all(struct list *transfers)
@@ -642,8 +626,6 @@ static void free_all(struct list *transfers)
 
 void probe_net_free(struct probe_net *n)
 {
-    if (n == NULL)
-        return;
     LIST_FOR_EACH (struct probe_transfer, t, &n->running, link) {
         connect_watch_stop(&t->connect, n->loop);
         curl_loop_remove(t->loop, t->easy);

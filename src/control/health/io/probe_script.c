@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/xalloc.h"
 #include "control/health/io/result.h"
 #include "platform/sys/exec.h"
 #include "platform/sys/exec_env.h"
@@ -101,8 +102,8 @@ static void put_instance(struct exec_env *e, const struct probe_job *job)
     }
 }
 
-/* Returns a script's environment, which the caller frees, or NULL if out of memory. The values come from the network,
- * so a script must quote them. */
+/* Returns a script's environment, which the caller frees. The values come from the network, so a script must quote
+ * them. */
 static char **script_env(const struct probe_job *job)
 {
     struct exec_env e;
@@ -116,8 +117,6 @@ static char **script_env(const struct probe_job *job)
 int script_start(struct script_runner *r, const struct program *s, const struct probe_job *job, struct err *e)
 {
     char **env = script_env(job);
-    if (env == NULL)
-        return err_set_code(e, ERR_NOMEM);
     const struct program_job program = {
         .arg = r, .number = job->probe, .program = s, .env = env, .timeout_ms = timeout_of(s, job->check_spec)};
     int rc = program_start(r->programs, &program, e);
@@ -125,26 +124,15 @@ int script_start(struct script_runner *r, const struct program *s, const struct 
     return rc;
 }
 
-int script_runner_new(struct ev_loop *loop, probe_done_fn *done, void *arg, struct script_runner **out)
+struct script_runner *script_runner_new(struct ev_loop *loop, probe_done_fn *done, void *arg)
 {
-    struct script_runner *r = calloc(1, sizeof(*r));
-    if (r == NULL)
-        return ERR_NOMEM;
-    r->done = done;
-    r->arg = arg;
-    int rc = program_runner_new(loop, on_end, &r->programs);
-    if (rc != 0) {
-        free(r);
-        return rc;
-    }
-    *out = r;
-    return 0;
+    struct script_runner *r = xmalloc(sizeof(*r));
+    *r = (struct script_runner){.programs = program_runner_new(loop, on_end), .done = done, .arg = arg};
+    return r;
 }
 
 void script_runner_free(struct script_runner *r)
 {
-    if (r == NULL)
-        return;
     program_runner_free(r->programs);
     free(r);
 }

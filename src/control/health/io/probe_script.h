@@ -7,12 +7,12 @@
 
 struct script_runner;
 
-/* Creates a runner that reports each probe's result to `done`. Returns 0 or ERR_NOMEM. */
-int script_runner_new(struct ev_loop *loop, probe_done_fn *done, void *arg, struct script_runner **out) MUST_CHECK;
-/* Kills running scripts. Accepts NULL. */
+/* Creates a runner that reports each probe's result to `done`. */
+struct script_runner *script_runner_new(struct ev_loop *loop, probe_done_fn *done, void *arg);
+/* Kills running scripts. */
 void script_runner_free(struct script_runner *r);
-/* Runs the script `s` for a probe, whose result goes to the `done` callback later. Does not retain `s`. Returns 0,
- * ERR_NOMEM or ERR_IO. */
+/* Runs the script `s` for a probe, whose result goes to the `done` callback later. Does not retain `s`. Returns 0 or
+ * ERR_IO. */
 int script_start(struct script_runner *r, const struct program *s, const struct probe_job *job,
                  struct err *e) MUST_CHECK;
 

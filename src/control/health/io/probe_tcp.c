@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/xalloc.h"
 #include "control/health/io/result.h"
 #include "platform/net/dial.h"
 
@@ -36,9 +37,7 @@ static void on_dialled(void *arg, int fd, int os_errno, const char *reason)
 
 int probe_tcp_start(struct probe_tcp *t, const struct probe_job *job, const struct probe_target *target, struct err *e)
 {
-    struct tcp_attempt *a = malloc(sizeof(*a));
-    if (a == NULL)
-        return err_set(e, ERR_NOMEM, "cannot start the probe: out of memory");
+    struct tcp_attempt *a = xmalloc(sizeof(*a));
     *a = (struct tcp_attempt){
         .prober = t, .probe = job->probe, .timeout_ms = job->check_spec->timeout_ms, .target = *target};
     uint32_t limit_ms = a->timeout_ms;

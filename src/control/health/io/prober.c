@@ -5,6 +5,7 @@
 #include "control/health/io/prober.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -13,6 +14,7 @@
 #include "base/list.h"
 #include "base/log.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "control/health/io/idle.h"
 #include "control/health/io/lookups.h"
 #include "control/health/io/probe_exchange.h"
@@ -58,21 +60,17 @@ static void deliver_results(struct ev_loop *loop, ev_timer *timer, int revents)
     }
 }
 
-/* Queues the message in `e` as the probe's critical result, which a timer delivers after prober_start has returned.
- * Returns 0 or ERR_NOMEM. */
-static int report_invalid(struct prober *p, const struct probe_job *job, struct err *e)
+/* Queues `message` as the probe's critical result, which a timer delivers after prober_start has returned. */
+static void report_invalid(struct prober *p, const struct probe_job *job, const char *message)
 {
-    struct queued_result *a = malloc(sizeof(*a));
-    if (a == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct queued_result *a = xmalloc(sizeof(*a));
     a->probe = job->probe;
-    CSTR_COPY(a->output, e->text);
+    CSTR_COPY(a->output, message);
     list_push(&p->results, &a->link);
     if (!ev_is_active(&p->result_timer)) {
         ev_timer_set(&p->result_timer, 0., 0.);
         ev_timer_start(p->loop, &p->result_timer);
     }
-    return 0;
 }
 
 /* Starts a script probe. An unknown script or a denied address yields a critical result instead of an error. A script
@@ -84,12 +82,14 @@ static int start_script(struct prober *p, const struct probe_job *job, const str
         s = program_table_find(p->scripts, job->check_spec->script);
     const char *denial = target_denial(t, t->instance, t->port);
     if (s == NULL) {
-        (void)err_set(e, ERR_BADARG, "there is no [script %s] in the configuration", job->check_spec->script);
-        return report_invalid(p, job, e);
+        char message[ERR_TEXT_MAX];
+        snprintf(message, sizeof(message), "there is no [script %s] in the configuration", job->check_spec->script);
+        report_invalid(p, job, message);
+        return 0;
     }
     if (denial != NULL) {
-        (void)err_set(e, ERR_BADARG, "%s", denial);
-        return report_invalid(p, job, e);
+        report_invalid(p, job, denial);
+        return 0;
     }
     return script_start(p->runner, s, job, e);
 }
@@ -113,9 +113,10 @@ int prober_start(struct prober *p, const struct probe_job *job, struct err *e)
     if (type == CHECK_GRPC || type == CHECK_GRPCS)
         return probe_grpc_start(p->grpc, job, &target, e);
     int rc = probe_net_start(p->net, job, &target, e);
-    if (rc == ERR_BADARG)
-        return report_invalid(p, job, e);
-    return rc;
+    if (rc != ERR_BADARG)
+        return rc;
+    report_invalid(p, job, e->text);
+    return 0;
 }
 
 static void warn_if_root(const struct config_script *scripts, size_t n)
@@ -138,34 +139,11 @@ int prober_set_scripts(struct prober *p, const struct config_script *scripts, si
     return 0;
 }
 
-/* Creates the parts that can fail. The caller frees them after an error. */
-static int create_probers(struct prober *p, const struct prober_options *o, struct err *e)
+int prober_new(const struct prober_options *o, struct prober **out, struct err *e)
 {
     if (o->ca_file != NULL && access(o->ca_file, R_OK) != 0)
         return err_set(e, ERR_BADARG, "[health] ca_file %s: %s", o->ca_file, strerror(errno));
-    int rc = prober_set_scripts(p, o->scripts, o->n_scripts, e);
-    if (rc != 0)
-        return rc;
-    struct prober_options options = *o;
-    options.lookups = &p->lookups;
-    options.idle = &p->idle;
-    rc = script_runner_new(o->loop, o->done, o->arg, &p->runner);
-    if (rc == 0)
-        rc = probe_net_new(&options, &p->net);
-    if (rc == 0)
-        rc = probe_grpc_new(&options, &p->grpc);
-    if (rc == 0)
-        rc = probe_exchange_new(&options, &p->exchange);
-    if (rc != 0)
-        return err_set_code(e, ERR_NOMEM);
-    return 0;
-}
-
-int prober_new(const struct prober_options *o, struct prober **out, struct err *e)
-{
-    struct prober *p = calloc(1, sizeof(*p));
-    if (p == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct prober *p = xcalloc(1, sizeof(*p));
     *p = (struct prober){.loop = o->loop, .guard = o->guard, .done = o->done, .arg = o->arg};
     p->tcp = (struct probe_tcp){.loop = o->loop, .done = o->done, .arg = o->arg};
     idle_init(&p->idle, o);
@@ -173,7 +151,14 @@ int prober_new(const struct prober_options *o, struct prober **out, struct err *
     list_init(&p->results);
     ev_timer_init(&p->result_timer, deliver_results, 0., 0.);
     p->result_timer.data = p;
-    int rc = create_probers(p, o, e);
+    struct prober_options options = *o;
+    options.lookups = &p->lookups;
+    options.idle = &p->idle;
+    p->runner = script_runner_new(o->loop, o->done, o->arg);
+    p->net = probe_net_new(&options);
+    p->grpc = probe_grpc_new(&options);
+    p->exchange = probe_exchange_new(&options);
+    int rc = prober_set_scripts(p, o->scripts, o->n_scripts, e);
     if (rc != 0) {
         prober_free(p);
         return rc;

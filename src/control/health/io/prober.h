@@ -51,15 +51,16 @@ struct prober_options {
     struct idle_connections *idle;
 };
 
-/* Returns 0, ERR_NOMEM, or ERR_BADARG if ca_file is unreadable or prober_set_scripts rejects a script. */
+/* Returns 0, ERR_BADARG if ca_file is unreadable, or an error of prober_set_scripts. */
 int prober_new(const struct prober_options *o, struct prober **out, struct err *e) MUST_CHECK;
 /* Cancels transfers and kills scripts and their children, without calling `done`. Accepts NULL. */
 void prober_free(struct prober *p);
-/* Starts a probe. The job's pointers must stay valid until `done` is called. Returns 0, ERR_NOMEM, ERR_IO (out of
- * processes or file descriptors) or ERR_LIMIT (too many hung name lookups). After an error, `done` is not called. */
+/* Starts a probe. The job's pointers must stay valid until `done` is called. Returns 0, ERR_NOMEM from a library,
+ * ERR_IO (out of processes or file descriptors) or ERR_LIMIT (too many hung name lookups). After an error, `done` is
+ * not called. */
 int prober_start(struct prober *p, const struct probe_job *job, struct err *e) MUST_CHECK;
-/* Replaces the [script NAME] sections; running scripts continue. Returns 0, ERR_NOMEM, or ERR_BADARG if a script's user
- * is unknown or the process cannot switch to that user. On error, nothing changes. */
+/* Replaces the [script NAME] sections; running scripts continue. Returns 0, ERR_NOMEM from NSS, or ERR_BADARG if a
+ * script's user is unknown or the process cannot switch to that user. On error, nothing changes. */
 int prober_set_scripts(struct prober *p, const struct config_script *scripts, size_t n, struct err *e) MUST_CHECK;
 
 #endif

@@ -1,5 +1,5 @@
 /* The request of an HTTP probe as it changes from redirect to redirect, and the verdict on its response. TCP and TLS
- * probes use only the URL. Functions that return bool return false if out of memory, unless stated otherwise. */
+ * probes use only the URL. ERR_NOMEM, or false from request_apply, means that libcurl is out of memory. */
 #ifndef CONTROL_HEALTH_IO_REQUEST_H
 #define CONTROL_HEALTH_IO_REQUEST_H
 

@@ -16,6 +16,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/xalloc.h"
 #include "platform/config/shared.h"
 #include "control/notify/alerts.h"
 #include "control/notify/announcement.h"
@@ -158,25 +159,24 @@ static void load_silence(struct alerting *n, const char *key, const void *value,
 }
 
 /* An announcement of an unknown format version counts as empty, so this node may repeat the other's notifications. */
-static int load_announcement(struct alerting *n, const char *node, const char *value, size_t len)
+static void load_announcement(struct alerting *n, const char *node, const char *value, size_t len)
 {
     if (!node_name_is_valid(node))
-        return 0;
+        return;
     size_t skipped = len;
     if (has_known_version(value, len))
         skipped = VERSION_LINE_LEN;
     n->has_announcement_changed = true;
     n->may_have_orphans = true;
-    return senders_load(&n->senders, node, value + skipped, len - skipped, n->deps.time->wall_us);
+    senders_load(&n->senders, node, value + skipped, len - skipped, n->deps.time->wall_us);
 }
 
-int alerting_load_value(struct alerting *n, const char *key, const void *value, size_t len)
+void alerting_load_value(struct alerting *n, const char *key, const void *value, size_t len)
 {
     if (ascii_has_prefix(key, NOTIFY_SILENCE_KEY))
         load_silence(n, key, value, len);
     else if (ascii_has_prefix(key, SENDERS_KEY) && is_clustered(n))
-        return load_announcement(n, key + strlen(SENDERS_KEY), value, len);
-    return 0;
+        load_announcement(n, key + strlen(SENDERS_KEY), value, len);
 }
 
 /* What restore_state loads besides the silences. */
@@ -217,12 +217,10 @@ static int by_key(const void *a, const void *b)
 }
 
 /* Loads the silences and the values in `scope` from `all`. Works in the order of the keys,
- * which the history needs, and recomputes has_unknown_state. Loads nothing if memory runs out. */
+ * which the history needs, and recomputes has_unknown_state. */
 static void apply_state(struct alerting *n, const struct kv *all, struct restore_scope scope)
 {
-    const struct kv_entry **sorted = calloc(all->by_key.len + 1, sizeof(*sorted));
-    if (sorted == NULL)
-        return;
+    const struct kv_entry **sorted = xcalloc(all->by_key.len, sizeof(*sorted));
     size_t count = 0;
     LIST_FOR_EACH (const struct kv_entry, entry, &all->values, link)
         sorted[count++] = entry;
@@ -305,12 +303,11 @@ static void announce(struct alerting *n)
     char key[KV_KEY_MAX];
     struct buf text = {0};
     announcement_write(n->notify, &text);
-    n->has_announcement_changed = text.failed;
-    if (!text.failed && !senders_is_announced(&n->senders, buf_cstr(&text), text.len)) {
+    n->has_announcement_changed = false;
+    if (!senders_is_announced(&n->senders, buf_cstr(&text), text.len)) {
         snprintf(key, sizeof(key), SENDERS_KEY "%s", n->deps.node_name);
         on_save(n, key, text.data, text.len);
-        if (senders_load(&n->senders, n->deps.node_name, buf_cstr(&text), text.len, n->deps.time->wall_us) != 0)
-            n->has_announcement_changed = true;
+        senders_load(&n->senders, n->deps.node_name, buf_cstr(&text), text.len, n->deps.time->wall_us);
         n->may_have_orphans = true;
     }
     buf_fini(&text);
@@ -354,7 +351,7 @@ static void coordinate(struct alerting *n)
         announce(n);
     update_role(n);
     senders_raise_alerts(&n->senders, n->deps.time->wall_us);
-    if (n->is_leader && n->may_have_orphans && !n->has_announcement_changed)
+    if (n->is_leader && n->may_have_orphans)
         delete_orphans(n);
     if (notify_sending(n->notify) != n->senders.wanted) /* A takeover is waiting. */
         n->is_check_pending = true;
@@ -475,8 +472,6 @@ static int load_secret(const char *value, const char *option, char **out, struct
     if (!shared_is_content(value))
         return password_load(value, option, out, e);
     *out = shared_content_decode(value);
-    if (*out == NULL)
-        return err_set_code(e, ERR_NOMEM);
     return 0;
 }
 
@@ -507,8 +502,7 @@ static void unload(void *config)
     }
 }
 
-int notify_module_start(struct alerting *n, const struct notify_module_deps *deps,
-                        const struct module_settings *settings, struct err *e)
+void notify_module_start(struct alerting *n, const struct notify_module_deps *deps)
 {
     const struct notify_callbacks callbacks = {.arg = n,
                                                .send = on_send,
@@ -520,21 +514,14 @@ int notify_module_start(struct alerting *n, const struct notify_module_deps *dep
     n->deps = *deps;
     n->certificates.report = report_certificate;
     n->certificates.arg = n;
-    int rc = notifiers_new(&notifiers, &n->notifiers);
-    if (rc != 0)
-        return rc;
-    rc = alert_tracker_new(HISTORY, random_u64(), core_deps(deps->core)->registry, &n->tracker);
-    if (rc != 0)
-        return rc;
-    rc = notify_new(&callbacks, n->tracker, deps->node_name, &n->notify);
-    if (rc != 0)
-        return rc;
+    n->notifiers = notifiers_new(&notifiers);
+    n->tracker = alert_tracker_new(HISTORY, random_u64(), core_deps(deps->core)->registry);
+    n->notify = notify_new(&callbacks, n->tracker, deps->node_name);
     history_init(&n->history, n->tracker, &(struct history_callbacks){.arg = n, .save = on_save});
-    if (!is_clustered(n))
-        return 0;
-    notify_join_cluster(n->notify);
-    senders_init(&n->senders, n->notify, deps->nodes);
-    return 0;
+    if (is_clustered(n)) {
+        notify_join_cluster(n->notify);
+        senders_init(&n->senders, n->notify, deps->nodes);
+    }
 }
 
 /* Applies the [notify] sections to the transports and then to the scheduler. After an error, neither has changed. */

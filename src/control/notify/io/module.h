@@ -31,9 +31,8 @@ struct notify_module_deps {
 
 extern const struct module notify_module;
 /* Creates the alert tracker, the scheduler and an empty set of notifiers in `n`. The configuration and the saved state
- * are applied later. Returns 0 or ERR_NOMEM. */
-int notify_module_start(struct alerting *n, const struct notify_module_deps *deps,
-                        const struct module_settings *settings, struct err *e) MUST_CHECK;
+ * are applied later. */
+void notify_module_start(struct alerting *n, const struct notify_module_deps *deps);
 
 struct alerting {
     struct alert_tracker *tracker;
@@ -59,8 +58,8 @@ struct alerting {
 };
 
 /* Applies a silence or a node's announcement as it is in the store, where an empty value is a deletion. Ignores the
- * keys of other values. Returns 0, or ERR_NOMEM, after which it must be called again. */
-int alerting_load_value(struct alerting *n, const char *key, const void *value, size_t len) MUST_CHECK;
+ * keys of other values. */
+void alerting_load_value(struct alerting *n, const char *key, const void *value, size_t len);
 /* See senders_notifiers_of. Only in a cluster. */
 uint64_t alerting_notifiers_of(const struct alerting *n, const char *node);
 /* Raises an alert about the server itself, or resolves it if c->reason is NULL. Repeated calls have no effect. */

@@ -24,6 +24,7 @@
 #include "base/must.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "control/notify/io/private.h"
 #include "control/notify/text.h"
 #include "platform/sys/exec_env.h"
@@ -123,7 +124,6 @@ char **notifier_env(const struct notify_message *m)
     exec_env_put(&e, "ROLLCALL_SEVERITY", "", alert_severity_name(m->severity));
     exec_env_put(&e, "ROLLCALL_SUMMARY", "", notify_summary(m, summary));
     exec_env_put(&e, "ROLLCALL_TEXT", "", buf_cstr(&text));
-    e.text.failed |= text.failed;
     buf_fini(&text);
     if (m->n_events > 0) {
         const struct alert_event *event = &m->events[0];
@@ -138,12 +138,10 @@ char **notifier_env(const struct notify_message *m)
     return exec_env_finish(&e);
 }
 
-/* Starts the notifier's program. Returns ERR_NOMEM, or 0 if the delivery has started or has ended with an error. */
-static int run_program(struct delivery *d, const struct notify_message *m)
+/* Starts the notifier's program, or ends the delivery with an error. */
+static void run_program(struct delivery *d, const struct notify_message *m)
 {
     char **env = notifier_env(m);
-    if (env == NULL)
-        return ERR_NOMEM;
     const struct program_job job = {.arg = d,
                                     .program = &d->notifier->program,
                                     .env = env,
@@ -154,7 +152,6 @@ static int run_program(struct delivery *d, const struct notify_message *m)
     if (program_start(d->notifier->programs, &job, &e) != 0)
         delivery_end(d, ERR_IO, "", "%s", e.text);
     free(env);
-    return 0;
 }
 
 /* Prepares the exec or sendmail command, and creates the runner for it. sendmail also gets the sender, the recipients
@@ -172,17 +169,10 @@ static int make_program(struct notifier *n, struct err *e)
     }
     buf_putc(&command, '\0');
     s.command = (char *)command.data;
-    int rc;
-    if (command.failed)
-        rc = err_set_code(e, ERR_NOMEM);
-    else
-        rc = program_init(&n->program, &s, e);
+    int rc = program_init(&n->program, &s, e);
     buf_fini(&command);
-    if (rc != 0)
-        return rc;
-    if (program_runner_new(n->loop, on_program_end, &n->programs) != 0)
-        return err_set_code(e, ERR_NOMEM);
-    return 0;
+    n->programs = program_runner_new(n->loop, on_program_end);
+    return rc;
 }
 
 /* ── syslog ── */
@@ -266,20 +256,6 @@ static void write_body(struct delivery *d, const struct notify_message *m)
     }
 }
 
-/* Formats the message and hands it to the transport, which later calls delivery_end. Returns 0 or ERR_NOMEM. */
-static int start_delivery(struct delivery *d, const struct notify_message *m)
-{
-    write_body(d, m);
-    if (d->body.failed)
-        return ERR_NOMEM;
-    if (d->notifier->programs != NULL)
-        return run_program(d, m);
-    if (d->notifier->config->type != CONFIG_NOTIFY_SYSLOG)
-        return transfer_start(d);
-    send_syslog(d);
-    return 0;
-}
-
 void notifier_send(struct notifier *n, const struct notify_message *m, notifier_done_fn *done, void *arg)
 {
     struct delivery *d = m->is_test ? &n->test : &n->regular;
@@ -287,9 +263,13 @@ void notifier_send(struct notifier *n, const struct notify_message *m, notifier_
     *d = (struct delivery){.notifier = n, .done = done, .arg = arg, .message = m->id, .began_ms = clock_mono_ms()};
     notify_message_id(m, d->id);
     ev_timer_init(&d->done_timer, on_done_timer, 0., 0.);
-    int rc = start_delivery(d, m);
-    if (rc != 0)
-        delivery_end(d, ERR_IO, "", "%s", err_string(rc));
+    write_body(d, m);
+    if (n->programs != NULL)
+        run_program(d, m);
+    else if (n->config->type == CONFIG_NOTIFY_SYSLOG)
+        send_syslog(d);
+    else if (transfer_start(d) != 0)
+        delivery_end(d, ERR_IO, "", "%s", err_string(ERR_NOMEM));
 }
 
 bool notifier_is_testing(const struct notifier *n)
@@ -354,9 +334,7 @@ const struct config_notify *notifier_config(const struct notifier *n)
 int notifier_new(struct ev_loop *loop, const struct config_notify *c, struct tls *system, struct notifier **out,
                  struct err *e)
 {
-    struct notifier *n = calloc(1, sizeof(*n));
-    if (n == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct notifier *n = xcalloc(1, sizeof(*n));
     *n = (struct notifier){.loop = loop, .config = c, .system = system};
     choose_from(n);
     int rc = 0;

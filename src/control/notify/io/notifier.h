@@ -33,7 +33,8 @@ struct notifier_result {
 typedef void notifier_done_fn(void *arg, const struct notifier_result *r);
 
 /* Creates a notifier. Borrows `c` and `system`, the system trust store, which is shared because it is slow to load.
- * `system` may be NULL unless notifier_needs_system_ca. Returns 0, ERR_NOMEM, or ERR_BADARG for an unusable ca_file. */
+ * `system` may be NULL unless notifier_needs_system_ca. Returns 0, ERR_NOMEM from OpenSSL, or ERR_BADARG for an
+ * unusable ca_file. */
 int notifier_new(struct ev_loop *loop, const struct config_notify *c, struct tls *system, struct notifier **out,
                  struct err *e) MUST_CHECK;
 /* Returns true if the notifier has no ca_file, and is an HTTPS webhook or sends mail by SMTP. */
@@ -53,7 +54,7 @@ bool notifier_is_testing(const struct notifier *n); /* true while a test message
 /* Returns true if the notifier executes programs, which the sandbox must allow in advance. */
 bool notifier_runs_programs(const struct config_notify *c);
 /* Returns the environment for a notifier's program, which describes the message and its most severe event. The caller
- * frees the block. Returns NULL if memory runs out. */
+ * frees the block. */
 char **notifier_env(const struct notify_message *m);
 
 #endif

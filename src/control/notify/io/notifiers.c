@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/io/clock.h"
+#include "base/xalloc.h"
 #include "platform/net/tls.h"
 #include "platform/sys/random.h"
 
@@ -70,9 +71,7 @@ int notifiers_configure(struct notifiers *n, const struct config *c, struct err 
 {
     const struct config_notify *sections = notify_config(c);
     size_t count = notify_config_count(c);
-    struct notifier **next = calloc(count + 1, sizeof(struct notifier *)); /* calloc(0) may return NULL */
-    if (next == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct notifier **next = xcalloc(count, sizeof(struct notifier *));
     for (size_t i = 0; i < count; i++) {
         struct notifier **old = find(n, sections[i].name);
         if (old != NULL && notifier_is_same(&sections[i], notifier_config(*old)))
@@ -97,14 +96,11 @@ int notifiers_configure(struct notifiers *n, const struct config *c, struct err 
     return 0;
 }
 
-int notifiers_new(const struct notifiers_deps *deps, struct notifiers **out)
+struct notifiers *notifiers_new(const struct notifiers_deps *deps)
 {
-    struct notifiers *n = calloc(1, sizeof(*n));
-    if (n == NULL)
-        return ERR_NOMEM;
+    struct notifiers *n = xcalloc(1, sizeof(*n));
     n->deps = *deps;
-    *out = n;
-    return 0;
+    return n;
 }
 
 void notifiers_free(struct notifiers *n)

@@ -13,12 +13,12 @@ struct notifiers_deps { /* all pointers are borrowed */
     void *arg;
 };
 
-/* Creates an empty set. Returns 0 or ERR_NOMEM. */
-int notifiers_new(const struct notifiers_deps *p, struct notifiers **out) MUST_CHECK;
+/* Creates an empty set. */
+struct notifiers *notifiers_new(const struct notifiers_deps *p);
 /* Cancels deliveries in progress and reports them to `sent` as failed. Accepts NULL. */
 void notifiers_free(struct notifiers *n);
 /* Applies the sections of `c`, which is borrowed. Deliveries in progress fail if their notifier was removed or its
- * destination changed; the others continue. Returns 0, ERR_NOMEM or ERR_BADARG. On error, nothing changes. */
+ * destination changed; the others continue. Returns 0 or an error of notifier_new. On error, nothing changes. */
 int notifiers_configure(struct notifiers *n, const struct config *c, struct err *e) MUST_CHECK;
 /* Sends a message through the named notifier, which must exist and have no regular message in flight. */
 void notifiers_send(struct notifiers *n, const char *name, const struct notify_message *m);

@@ -42,7 +42,7 @@ struct notifier {
  * reason. The event loop later reports it and frees the delivery's resources. */
 void delivery_end(struct delivery *d, int code, const char *remedy, const char *fmt, ...) PRINTF_LIKE(4, 5);
 
-/* Starts an SMTP or webhook delivery. Returns 0 or ERR_NOMEM. */
+/* Starts an SMTP or webhook delivery. Returns 0, or ERR_NOMEM from libcurl. */
 int transfer_start(struct delivery *d) MUST_CHECK;
 /* Frees a transfer, aborting it if it is still running. Accepts NULL. */
 void transfer_free(struct transfer *t);

@@ -37,10 +37,6 @@ static void watch(struct transfer *t, int events)
 static void send_rest(struct transfer *t)
 {
     struct smtp *s = &t->smtp;
-    if (s->out.failed) {
-        end_transaction(t, CURLE_OUT_OF_MEMORY);
-        return;
-    }
     CURLcode code = CURLE_OK;
     while (code == CURLE_OK && s->sent < s->out.len) {
         size_t n = 0;
@@ -66,8 +62,7 @@ static void send_command(struct transfer *t, const char *command, const char *ad
         buf_printf(&s->out, "%s:<%s>\r\n", command, address);
     else
         buf_printf(&s->out, "%s\r\n", command);
-    if (!s->out.failed)
-        transfer_on_debug(t->easy, CURLINFO_HEADER_OUT, (char *)s->out.data, s->out.len, t);
+    transfer_on_debug(t->easy, CURLINFO_HEADER_OUT, (char *)s->out.data, s->out.len, t);
     send_rest(t);
 }
 
@@ -194,7 +189,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
         }
         t->received += n;
         buf_append(&t->smtp.in, chunk, n);
-        if (t->received > REPLIES_MAX || t->smtp.in.failed)
+        if (t->received > REPLIES_MAX)
             fail_receiving(t, "SMTP reply too long");
         else
             process_lines(t);

@@ -12,6 +12,7 @@
 #include <sys/socket.h>
 
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "control/notify/io/transfer.h"
 
 #define TRANSCRIPT_MAX 16384 /* maximum transcript size, in bytes */
@@ -203,16 +204,13 @@ static void redact_string(struct transfer *t, const char *secret)
         redact(t, secret, strlen(secret));
 }
 
-/* Encodes the HTTP Basic credentials, which a server may echo. The caller frees the result; NULL if out of memory. */
+/* Encodes the HTTP Basic credentials, which a server may echo. The caller frees the result. */
 static char *basic_credentials(const char *user, const char *password)
 {
     struct buf plain = {0};
     buf_printf(&plain, "%s:%s", user, password);
-    unsigned char *encoded = NULL;
-    if (!plain.failed)
-        encoded = malloc((plain.len / 3 + 1) * 4 + 1); /* Base64 with padding, and a NUL */
-    if (encoded != NULL)
-        (void)EVP_EncodeBlock(encoded, plain.data, (int)plain.len);
+    unsigned char *encoded = xmalloc((plain.len / 3 + 1) * 4 + 1); /* Base64 with padding, and a NUL */
+    (void)EVP_EncodeBlock(encoded, plain.data, (int)plain.len);
     buf_fini(&plain);
     return (char *)encoded;
 }

@@ -22,6 +22,7 @@
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "control/notify/io/transfer.h"
 #include "platform/net/curl_loop.h"
 #include "platform/net/dial.h"
@@ -267,7 +268,7 @@ static size_t on_body(char *data, size_t size, size_t n, void *arg)
     return size * n;
 }
 
-/* Sets the libcurl options that mail and webhooks share. Returns false if memory runs out. */
+/* Sets the libcurl options that mail and webhooks share. Returns false if libcurl fails. */
 static bool set_common(struct transfer *t)
 {
     CURL *e = t->easy;
@@ -316,7 +317,7 @@ static bool uses_implicit_tls(const char *server, const char *host)
 }
 
 /* Sets the libcurl options that connect and log in to the mail server, without sending the mail. For a loopback server,
- * STARTTLS is optional and the certificate is not verified. Returns false if memory runs out. */
+ * STARTTLS is optional and the certificate is not verified. Returns false if libcurl fails. */
 static bool set_mail(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->notifier->config;
@@ -343,7 +344,7 @@ static bool set_mail(struct transfer *t)
            curl_easy_setopt(t->easy, CURLOPT_PASSWORD, c->password) == CURLE_OK;
 }
 
-/* Adds a header line to the webhook request. Returns false if memory runs out. */
+/* Adds a header line to the webhook request. Returns false if libcurl fails. */
 static bool add_header(struct transfer *t, const char *text)
 {
     struct curl_slist *list = curl_slist_append(t->headers, text);
@@ -367,7 +368,7 @@ static bool add_signature(struct transfer *t, const char *secret)
 }
 
 /* Sets the URL of a webhook request. For Matrix, appends the message ID as the transaction ID, which the server uses to
- * drop duplicates. Returns false if memory runs out. */
+ * drop duplicates. Returns false if libcurl fails. */
 static bool set_url(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->notifier->config;
@@ -378,9 +379,7 @@ static bool set_url(struct transfer *t)
             buf_putc(&url, '/');
         buf_puts(&url, t->delivery->id);
     }
-    CURLcode code = CURLE_OUT_OF_MEMORY;
-    if (!url.failed)
-        code = curl_easy_setopt(t->easy, CURLOPT_URL, buf_cstr(&url));
+    CURLcode code = curl_easy_setopt(t->easy, CURLOPT_URL, buf_cstr(&url));
     buf_fini(&url);
     return code == CURLE_OK;
 }
@@ -402,7 +401,7 @@ static bool add_headers(struct transfer *t)
 }
 
 /* Sets up HTTP Basic authentication if a user is configured, or a bearer token if only a password is. Returns false if
- * memory runs out. */
+ * libcurl fails. */
 static bool set_webhook_login(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->notifier->config;
@@ -416,7 +415,7 @@ static bool set_webhook_login(struct transfer *t)
 }
 
 /* Sets the URL, headers, credentials and body of a webhook request, which is a POST, or a PUT for Matrix. Returns false
- * if memory runs out. */
+ * if libcurl fails. */
 static bool set_webhook(struct transfer *t)
 {
     if (!set_url(t))
@@ -439,7 +438,7 @@ static bool set_webhook(struct transfer *t)
            curl_easy_setopt(t->easy, CURLOPT_CUSTOMREQUEST, method) == CURLE_OK;
 }
 
-/* Creates the libcurl handles of a transfer, and sets their options. Returns false if memory runs out. */
+/* Creates the libcurl handles of a transfer, and sets their options. Returns false if libcurl fails. */
 static bool set_up(struct transfer *t)
 {
     const struct notifier *n = t->delivery->notifier;
@@ -458,9 +457,7 @@ static bool set_up(struct transfer *t)
 
 int transfer_start(struct delivery *d)
 {
-    struct transfer *t = calloc(1, sizeof(*t));
-    if (t == NULL)
-        return ERR_NOMEM;
+    struct transfer *t = xcalloc(1, sizeof(*t));
     d->transfer = t; /* the delivery frees the transfer, even if this function fails */
     t->delivery = d;
     for (int i = 0; i < SOCKETS_MAX; i++)

@@ -6,7 +6,7 @@
  *     STAGE_IDLE ──► STAGE_PLAN (thread) ──► STAGE_STEP (once per iteration) ──► STAGE_FINISH (thread) ──► STAGE_IDLE
  *
  * An invalid or unreadable file is reported once per version, and its last valid contents stay in effect. If the
- * directory cannot be listed, nothing changes. If memory runs out, the scan is retried after a few seconds. */
+ * directory cannot be listed, nothing changes. */
 #include "control/servicefile/io/module.h"
 
 #include <stdatomic.h>
@@ -17,6 +17,7 @@
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "control/servicefile/io/watch.h"
 #include "control/store/options.h"
 #include "model/registry/host_name.h"
@@ -42,8 +43,8 @@ struct services {
     char *dir, address[ADDRESS_TEXT_MAX];
     json_t *found; /* during STAGE_PLAN, an object with the names of the files as its keys */
     bool is_forced, is_large;
-    int rc;
-    pthread_t thread; /* While has_thread is set, it owns `set`, `found`, `rc`, `has_dir` and `n_errors`. */
+    bool has_plan;    /* false if the directory could not be listed */
+    pthread_t thread; /* While has_thread is set, it owns `set`, `found`, `has_plan`, `has_dir` and `n_errors`. */
     bool has_thread;
     atomic_bool is_thread_done;
 };
@@ -78,8 +79,6 @@ static void log_warnings(struct buf *warnings)
 {
     char *rest = NULL;
     buf_putc(warnings, '\0');
-    if (warnings->failed)
-        return; /* out of memory: drop the warnings */
     for (char *line = strtok_r((char *)warnings->data, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
         log_event(LOG_LEVEL_WARN, "service_file", "text", line, NULL);
 }
@@ -111,9 +110,8 @@ static int parse(struct services *v, const char *name, const char *text, size_t 
     return rc;
 }
 
-/* Parses a file that has changed, and updates the set. An invalid file is reported, and is no error here. Returns 0 or
- * ERR_NOMEM. */
-static int load_file(struct services *v, const struct services_file *f)
+/* Parses a file that has changed, and updates the set. An invalid file is reported. */
+static void load_file(struct services *v, const struct services_file *f)
 {
     const char *name = f->name;
     uint64_t hash = hash_bytes(f->text, f->len, 0);
@@ -122,40 +120,40 @@ static int load_file(struct services *v, const struct services_file *f)
     struct buf warnings = {0};
     struct err e;
     if (is_unchanged && !v->is_forced)
-        return 0;
-    int rc = parse(v, name, f->text, f->len, &content, &warnings, &e);
-    if (rc == 0) {
-        bool is_new;
-        rc = static_set_put(v->set, name, hash, &content, &is_new);
-        if (rc == 0 && is_new)
+        return;
+    if (parse(v, name, f->text, f->len, &content, &warnings, &e) == 0) {
+        bool is_new = static_set_put(v->set, name, hash, &content);
+        if (is_new)
             log_file("loaded", name, static_set_n_defined(v->set, name));
-        else if (rc == 0 && !is_unchanged)
+        else if (!is_unchanged)
             log_file("changed", name, static_set_n_defined(v->set, name));
         log_warnings(&warnings);
-    } else if (rc != ERR_NOMEM) {
+    } else {
         services_file_conceal(f, &e);
         report_file_error(v, name, e.text);
-        rc = static_set_invalidate(v->set, name, hash);
+        static_set_invalidate(v->set, name, hash);
     }
     buf_fini(&warnings);
-    return rc;
 }
 
 /* Called for each file of the directory. Notes its name and loads it. An unreadable file (`text` is NULL) keeps its
- * last valid contents, and its error is reported if it is new or the scan is forced. Returns 0 or ERR_NOMEM. */
+ * last valid contents, and its error is reported if it is new or the scan is forced. */
 static int on_file(void *arg, const struct services_file *f)
 {
     struct services *v = arg;
     const char *name = f->name;
     const struct err *error = &f->error;
     if (json_object_set_new_nocheck(v->found, name, json_null()) != 0)
-        return ERR_NOMEM;
-    if (f->text != NULL)
-        return load_file(v, f);
+        exit_out_of_memory();
+    if (f->text != NULL) {
+        load_file(v, f);
+        return 0;
+    }
     uint64_t hash = hash_text(error->text, 1); /* hash the error so that a new one is logged */
     if (!static_set_is_unchanged(v->set, name, hash) || v->is_forced)
         report_file_error(v, name, error->text);
-    return static_set_invalidate(v->set, name, hash);
+    static_set_invalidate(v->set, name, hash);
+    return 0;
 }
 
 /* ── directory scan ── */
@@ -194,33 +192,32 @@ static void on_merged(void *arg, const struct service_file *file, const struct e
                   NULL);
 }
 
-static int merge_files(struct services *v)
+static void merge_files(struct services *v)
 {
     const struct service_file_options o = options_for(v, NULL);
     struct buf warnings = {0};
-    int rc = static_set_merge(v->set, &o, &(struct merge_sink){.arg = v, .warnings = &warnings, .changed = on_merged});
+    static_set_merge(v->set, &o, &(struct merge_sink){.arg = v, .warnings = &warnings, .changed = on_merged});
     log_warnings(&warnings);
     buf_fini(&warnings);
-    return rc;
 }
 
 /* Loads the directory's files into the set, and drops those that are gone. A missing or unconfigured directory counts
- * as empty. Returns 0, ERR_NOMEM, or the error of a directory that cannot be listed, which it also reports. */
-static int scan_dir(struct services *v)
+ * as empty. Returns false if the directory cannot be listed, which it also reports. */
+static bool scan_dir(struct services *v)
 {
     const char *path = v->dir;
     struct err e;
     int rc = ERR_NOTFOUND;
     if (path != NULL)
         rc = services_dir_read(path, on_file, v, &e);
-    if (rc == 0 || rc == ERR_NOTFOUND) {
-        record_dir_presence(v, rc == 0);
-        static_set_prune(v->set, is_found, on_file_removed, v->found);
-        return merge_files(v);
-    }
-    if (rc != ERR_NOMEM)
+    if (rc != 0 && rc != ERR_NOTFOUND) {
         report_error(v, e.text, "the previously loaded service files remain in effect");
-    return rc;
+        return false;
+    }
+    record_dir_presence(v, rc == 0);
+    static_set_prune(v->set, is_found, on_file_removed, v->found);
+    merge_files(v);
+    return true;
 }
 
 /* Adds or replaces a static instance in the registry, and executes the effects. Fails with ERR_BADARG if an imported
@@ -242,16 +239,15 @@ static int on_add(void *arg, const struct service_file_item *item, const char *f
 }
 
 /* Removes a static instance from the registry, executes the effects, and deletes its saved health. */
-static int on_remove(void *arg, const char *service, const char *id)
+static void on_remove(void *arg, const char *service, const char *id)
 {
     struct services *v = arg;
-    int rc = registry_remove_static(v->deps.registry, service, id, v->deps.time->now_ms, &v->effects);
+    registry_remove_static(v->deps.registry, service, id, v->deps.time->now_ms, &v->effects);
     if (v->deps.core != NULL) {
         core_effects(v->deps.core, &v->effects, v->deps.time);
         core_delete_saved_health(v->deps.core, service, id);
     }
     effects_clear(&v->effects);
-    return rc;
 }
 
 static void on_error(void *arg, const char *text)
@@ -267,19 +263,19 @@ static struct static_sink sink_of(struct services *v)
 }
 
 /* Runs STAGE_PLAN, which reads the directory and finds the differences, or STAGE_FINISH, which records what was
- * applied. Neither uses the registry. The result is in v->rc. */
+ * applied. Neither uses the registry. */
 static void run_stage(struct services *v)
 {
     if (v->stage == STAGE_FINISH) {
-        v->rc = static_set_finish(v->set);
+        static_set_finish(v->set);
         return;
     }
     const struct static_sink sink = sink_of(v);
-    v->found = json_object();
-    v->rc = v->found != NULL ? scan_dir(v) : ERR_NOMEM;
+    v->found = xcheck(json_object());
+    v->has_plan = scan_dir(v);
     json_decref(v->found);
-    if (v->rc == 0)
-        v->rc = static_set_plan(v->set, &sink);
+    if (v->has_plan)
+        static_set_plan(v->set, &sink);
 }
 
 /* Runs the current stage in the scan's own thread, and then wakes the control thread. */
@@ -304,7 +300,7 @@ static void enter_stage(struct services *v, enum scan_stage stage)
         run_stage(v);
 }
 
-/* Ends a scan and updates the counts for the metrics. If memory ran out, it logs that and schedules another scan. */
+/* Ends a scan and updates the counts for the metrics. */
 static void end_scan(struct services *v)
 {
     v->stage = STAGE_IDLE;
@@ -312,11 +308,6 @@ static void end_scan(struct services *v)
     static_set_counts(v->set, &v->counts);
     registry_name_own_host(v->deps.registry, v->counts.instances > 0 ? v->deps.host_name : NULL, v->address);
     services_dir_id(v->dir, v->dir_id);
-    if (v->rc == ERR_NOMEM && v->watch != NULL) {
-        log_event(LOG_LEVEL_ERROR, "service_file", "reason", "out of memory", "impact",
-                  "loading the service files will be retried shortly", NULL);
-        services_watch_retry(v->watch);
-    }
 }
 
 /* Applies a part of the plan to the registry. Returns true if more remains. Until then, the registry asks clients to
@@ -338,7 +329,7 @@ static void continue_scan(struct services *v)
         if (v->has_thread)
             pthread_join(v->thread, NULL);
         v->has_thread = false;
-        if (v->stage == STAGE_FINISH || v->rc != 0) {
+        if (v->stage == STAGE_FINISH || !v->has_plan) {
             end_scan(v);
             return;
         }
@@ -392,12 +383,7 @@ static void begin_scan(struct services *v, bool is_forced, bool may_wait)
     free(v->dir);
     v->dir = NULL;
     if (c->registry.services_dir != NULL)
-        v->dir = strdup(c->registry.services_dir);
-    if (v->dir == NULL && c->registry.services_dir != NULL) {
-        v->rc = ERR_NOMEM;
-        end_scan(v);
-        return;
-    }
+        v->dir = xstrdup(c->registry.services_dir);
     adopt_address(v);
     v->is_forced = is_forced;
     v->is_large = may_wait && is_large_scan(v);
@@ -453,25 +439,20 @@ static int warn_ignored(void *dir, const struct services_file *f)
 /* Warns if the server is a cluster node and its services directory contains a service file. */
 static int load(struct config *c, void **files, struct err *e)
 {
-    if (is_enabled(c) || c->registry.services_dir == NULL)
-        return 0;
-    int rc = services_dir_read(c->registry.services_dir, warn_ignored, c->registry.services_dir, e);
-    return rc == ERR_NOMEM ? rc : 0;
+    if (!is_enabled(c) && c->registry.services_dir != NULL)
+        (void)!services_dir_read(c->registry.services_dir, warn_ignored, c->registry.services_dir, NULL);
+    return 0;
 }
 
-int servicefile_module_start(struct services *v, const struct servicefile_module_deps *deps,
-                             const struct module_settings *settings, struct err *e)
+void servicefile_module_start(struct services *v, const struct servicefile_module_deps *deps,
+                              const struct module_settings *settings)
 {
     v->deps = *deps;
     v->config = settings->config;
     effects_init(&v->effects);
-    int rc = static_set_new(&v->set);
-    if (rc == 0)
-        rc = services_watch_new(deps->loop, &(struct services_watch_callbacks){.arg = v, .changed = on_changed},
-                                &v->watch);
-    if (rc == 0)
-        begin_scan(v, true, false);
-    return rc;
+    v->set = static_set_new();
+    v->watch = services_watch_new(deps->loop, &(struct services_watch_callbacks){.arg = v, .changed = on_changed});
+    begin_scan(v, true, false);
 }
 
 /* Adopts the new configuration, and requests a scan that parses all files again. */
@@ -530,21 +511,12 @@ int services_check(const struct config *c, const struct zones *names, void (*rep
     if (c->registry.services_address != NULL)
         v.deps.default_address = c->registry.services_address;
     effects_init(&v.effects);
-    int rc = registry_new(&c->registry.options, &c->dns.policy, 0, 0, 0, &v.deps.registry);
-    if (rc == 0)
-        rc = static_set_new(&v.set);
-    if (rc == 0)
-        rc = registry_reserve(v.deps.registry, (const char *const *)names->reserved, names->n_reserved, 0, &v.effects);
-    if (rc == 0) {
-        log_set_level(LOG_LEVEL_WARN); /* suppress the info messages about valid files */
-        begin_scan(&v, true, false);
-        rc = v.rc;
-        if (rc == 0 && v.n_errors > 0)
-            rc = ERR_BADARG;
-    }
-    if (rc == ERR_NOMEM)
-        report("out of memory");
+    v.deps.registry = registry_new(&c->registry.options, &c->dns.policy, 0, 0, 0);
+    v.set = static_set_new();
+    registry_reserve(v.deps.registry, (const char *const *)names->reserved, names->n_reserved, 0, &v.effects);
+    log_set_level(LOG_LEVEL_WARN); /* suppress the info messages about valid files */
+    begin_scan(&v, true, false);
     stop(&v);
     registry_free(v.deps.registry);
-    return rc;
+    return v.n_errors > 0 ? ERR_BADARG : 0;
 }

@@ -25,13 +25,12 @@ struct servicefile_module_deps {
 };
 
 extern const struct module servicefile_module;
-/* Starts watching the directory, and applies its files before it returns. A failure of that first scan is only logged.
- * Returns 0 or ERR_NOMEM. */
-int servicefile_module_start(struct services *v, const struct servicefile_module_deps *deps,
-                             const struct module_settings *settings, struct err *e) MUST_CHECK;
+/* Starts watching the directory, and applies its files before it returns. Errors in that first scan are only logged. */
+void servicefile_module_start(struct services *v, const struct servicefile_module_deps *deps,
+                              const struct module_settings *settings);
 
 /* For `rollcalld -t`: loads all service files into a temporary registry, and passes each error to `report`. Returns 0,
- * ERR_BADARG if a file is invalid, or ERR_NOMEM. */
+ * or ERR_BADARG if there was any. */
 int services_check(const struct config *c, const struct zones *names, void (*report)(const char *text)) MUST_CHECK;
 
 extern const struct metric_table servicefile_metrics;

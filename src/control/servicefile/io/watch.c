@@ -28,11 +28,12 @@
 #include "base/io/file.h"
 #include "base/io/timer.h"
 #include "base/list.h"
+#include "base/xalloc.h"
 #include "control/servicefile/file.h"
 
 #define DEBOUNCE_S  0.1 /* rescan once no inotify event has arrived for this long */
 #define DELAY_MAX_S 1.0 /* maximum delay of a rescan while events keep arriving */
-#define POLL_S      5.0 /* rescan interval if watching is impossible or memory ran out */
+#define POLL_S      5.0 /* rescan interval if watching is impossible */
 
 #define SMALL_BYTES 16384 /* JSON that takes about 2 ms to apply */
 #define ENTRY_BYTES 256   /* the cost of a directory entry, as bytes of JSON */
@@ -88,10 +89,6 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
         rc = read_all(fd, &f.stat, &text, &e);
         close(fd);
     }
-    if (rc == ERR_NOMEM) {
-        buf_fini(&text);
-        return rc;
-    }
     if (rc != 0) {
         err_set(&f.error, rc, "%.180s: %.50s", name, e.text);
     } else {
@@ -134,12 +131,7 @@ static int list_files(int dir, const char *path, struct dirent ***names)
 /* Turns errno into the error of services_dir_read. */
 static int directory_error(const char *path, struct err *e)
 {
-    int code = ERR_IO;
-    if (errno == ENOENT)
-        code = ERR_NOTFOUND;
-    else if (errno == ENOMEM)
-        code = ERR_NOMEM;
-    return err_set(e, code, "%.180s: %s", path, strerror(errno));
+    return err_set(e, errno == ENOENT ? ERR_NOTFOUND : ERR_IO, "%.180s: %s", path, strerror(errno));
 }
 
 int services_dir_read(const char *path, services_file_fn *each, void *arg, struct err *e)
@@ -166,8 +158,6 @@ int services_dir_read(const char *path, services_file_fn *each, void *arg, struc
     }
     free(names);
     close(dir);
-    if (rc == ERR_NOMEM)
-        return err_set(e, rc, "out of memory");
     return rc;
 }
 
@@ -315,12 +305,9 @@ static void on_inotify(struct ev_loop *loop, struct ev_io *io, int events)
         schedule_rescan(w);
 }
 
-int services_watch_new(struct ev_loop *loop, const struct services_watch_callbacks *callbacks,
-                       struct services_watch **out)
+struct services_watch *services_watch_new(struct ev_loop *loop, const struct services_watch_callbacks *callbacks)
 {
-    struct services_watch *w = calloc(1, sizeof(*w));
-    if (w == NULL)
-        return ERR_NOMEM;
+    struct services_watch *w = xcalloc(1, sizeof(*w));
     w->loop = loop;
     w->callbacks = *callbacks;
     w->dir_wd = w->parent_wd = -1;
@@ -333,8 +320,7 @@ int services_watch_new(struct ev_loop *loop, const struct services_watch_callbac
     ev_timer_init(&w->delay, on_timer, 0, 0);
     ev_timer_init(&w->poll, on_timer, 0, 0);
     w->debounce.data = w->delay.data = w->poll.data = w;
-    *out = w;
-    return 0;
+    return w;
 }
 
 void services_watch_free(struct services_watch *w)
@@ -379,18 +365,15 @@ static void watch_parent(struct services_watch *w)
 
 void services_watch_set(struct services_watch *w, const char *path)
 {
-    char *copy = NULL;
-    if (path != NULL)
-        copy = strdup(path);
     free(w->path);
-    w->path = copy;
+    w->path = path != NULL ? xstrdup(path) : NULL;
     replace_watch(w, &w->parent_wd, NULL, 0);
-    replace_watch(w, &w->dir_wd, copy, FILE_EVENTS);
-    if (copy != NULL)
+    replace_watch(w, &w->dir_wd, path, FILE_EVENTS);
+    if (path != NULL)
         watch_parent(w);
     ev_timer_stop(w->loop, &w->poll);
     /* A missing directory needs no polling as long as the watch on its parent can report its creation. */
-    if (path != NULL && (w->parent_wd == -1 || copy == NULL))
+    if (path != NULL && w->parent_wd == -1)
         services_watch_retry(w);
 }
 

@@ -27,8 +27,8 @@ struct services_file {
 void services_file_conceal(const struct services_file *f, struct err *e);
 typedef int services_file_fn(void *arg, const struct services_file *f);
 /* Calls `each` for every service file in name order, skipping files deleted meanwhile. An error from `each` stops the
- * scan and is returned. Otherwise returns 0, ERR_NOTFOUND if the directory does not exist, ERR_IO or ERR_LIMIT if it
- * cannot be listed, or ERR_NOMEM. */
+ * scan and is returned. Otherwise returns 0, ERR_NOTFOUND if the directory does not exist, or ERR_IO or ERR_LIMIT if it
+ * cannot be listed. */
 int services_dir_read(const char *path, services_file_fn *each, void *arg, struct err *e) MUST_CHECK;
 /* Returns whether the directory's service files are small enough to apply in a few milliseconds. A directory that
  * cannot be opened counts as small. */
@@ -49,13 +49,12 @@ struct services_watch_callbacks {
     void *arg;
     void (*changed)(void *arg);
 };
-/* Creates a watch, which is idle until services_watch_set. Returns 0 or ERR_NOMEM. */
-int services_watch_new(struct ev_loop *loop, const struct services_watch_callbacks *callbacks,
-                       struct services_watch **out) MUST_CHECK;
+/* Creates a watch, which is idle until services_watch_set. */
+struct services_watch *services_watch_new(struct ev_loop *loop, const struct services_watch_callbacks *callbacks);
 void services_watch_free(struct services_watch *w); /* accepts NULL */
 /* Sets the directory to watch, or none if `path` is NULL. Call before each scan so that no change is missed. */
 void services_watch_set(struct services_watch *w, const char *path);
-/* Schedules a call of `changed` in a few seconds, for example to retry after running out of memory. */
+/* Schedules a call of `changed` in a few seconds, for example because the directory could not be listed. */
 void services_watch_retry(struct services_watch *w);
 
 #endif

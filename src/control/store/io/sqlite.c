@@ -16,7 +16,6 @@
  * - If the disk hangs, writes and their clients wait, and writes beyond PENDING_MAX are rejected. Lease expiries and
  *   health changes must not wait, or DNS would return dead instances. After HANG_MS they complete as failed, so the
  *   registry applies and resubmits them. If the first write succeeded after all, the duplicate is harmless.
- * - A write that cannot be allocated is rejected. Completing a write needs no memory.
  *
  * Key-value state is committed with the next group, or on its own, and no client waits for it. After a failure it is
  * retried with the next transaction, or after a second. */
@@ -35,6 +34,7 @@
 #include "base/log.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "model/spec/spec.h"
 #include "model/spec/spec_text.h"
 #include "control/store/io/sqlite_file.h"
@@ -355,9 +355,7 @@ static void init_status(struct sqlite_store *s)
  * or an error after which nothing remains to be closed. */
 static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, struct store **out, struct err *e)
 {
-    struct sqlite_store *s = calloc(1, sizeof(*s));
-    if (s == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct sqlite_store *s = xcalloc(1, sizeof(*s));
     s->base.vtable = &store_sqlite;
     s->wake = wake;
     s->wake_arg = wake_arg;
@@ -365,13 +363,9 @@ static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, s
     queue_init(&s->pending);
     queue_init(&s->done);
     init_locks(s);
-    s->path = strdup(path);
+    s->path = xstrdup(path);
     kv_init(&s->kv_pending);
     kv_init(&s->kv_in_flight);
-    if (s->path == NULL) {
-        sqlite_close(&s->base);
-        return err_set_code(e, ERR_NOMEM);
-    }
     int rc = sqlite_file_open(path, &s->file, e);
     if (rc == 0) {
         s->revision = sqlite_file_revision(s->file);
@@ -413,7 +407,7 @@ static const char *copy_string(char **at, const char *text)
     return to;
 }
 
-/* Copies the operation and its strings into one allocation. `attributes` may be "". Returns NULL if out of memory. */
+/* Copies the operation and its strings into one allocation. `attributes` may be "". */
 static struct sqlite_write *make_instance_write(const struct store_op *op, const char *address, const char *attributes)
 {
     enum { N_STRINGS = 5 };
@@ -421,9 +415,7 @@ static struct sqlite_write *make_instance_write(const struct store_op *op, const
     if (op->spec != NULL)
         spec_check_tags(op->spec, tags);
     size_t len = strlen(op->service) + strlen(op->id) + strlen(tags) + strlen(address) + strlen(attributes);
-    struct sqlite_write *w = malloc(sizeof(*w) + len + N_STRINGS); /* One NUL for each string. */
-    if (w == NULL)
-        return NULL;
+    struct sqlite_write *w = xmalloc(sizeof(*w) + len + N_STRINGS); /* One NUL for each string. */
     *w = (struct sqlite_write){
         .ticket = op->ticket,
         .revision = op->revision,
@@ -445,7 +437,7 @@ static struct sqlite_write *make_instance_write(const struct store_op *op, const
     return w;
 }
 
-/* Returns a copy of a STORE_PUT with its spec serialized, or NULL if out of memory. Overwrites s->text. */
+/* Returns a copy of a STORE_PUT with its spec serialized. Overwrites s->text. */
 static struct sqlite_write *make_put(struct sqlite_store *s, const struct store_op *op)
 {
     char address[ADDRESS_TEXT_MAX];
@@ -453,11 +445,7 @@ static struct sqlite_write *make_put(struct sqlite_store *s, const struct store_
     buf_reset(&s->text);
     spec_text_write(spec, &s->text);
     const char *attributes = buf_cstr(&s->text);
-    if (s->text.failed)
-        return NULL;
     struct sqlite_write *w = make_instance_write(op, spec_address(spec, address), attributes);
-    if (w == NULL)
-        return NULL;
     w->port = spec->port;
     w->weight = spec->weight;
     w->priority = spec->priority;
@@ -468,9 +456,7 @@ static struct sqlite_write *make_put(struct sqlite_store *s, const struct store_
 static struct sqlite_write *make_setting_write(const struct store_op *op)
 {
     const struct registry_setting *setting = op->setting;
-    struct sqlite_write *w = malloc(sizeof(*w) + strlen(setting->key) + 1 + setting->len);
-    if (w == NULL)
-        return NULL;
+    struct sqlite_write *w = xmalloc(sizeof(*w) + strlen(setting->key) + 1 + setting->len);
     *w = (struct sqlite_write){.ticket = op->ticket, .revision = op->revision, .kind = op->kind, .setting = *setting};
     char *at = w->bytes;
     w->setting.key = copy_string(&at, setting->key);
@@ -479,7 +465,7 @@ static struct sqlite_write *make_setting_write(const struct store_op *op)
     return w;
 }
 
-/* Returns a copy of the operation for the store thread, or NULL if out of memory. */
+/* Returns a copy of the operation for the store thread. */
 static struct sqlite_write *make_write(struct sqlite_store *s, const struct store_op *op)
 {
     if (op->kind == STORE_PUT)
@@ -489,17 +475,14 @@ static struct sqlite_write *make_write(struct sqlite_store *s, const struct stor
     return make_instance_write(op, "", "");
 }
 
-/* Stages a copy of the operation, which the next poll hands to the store thread. Returns 0, ERR_NOMEM, or
- * ERR_UNAVAILABLE if too many writes are outstanding. */
+/* Stages a copy of the operation, which the next poll hands to the store thread. Returns 0, or ERR_UNAVAILABLE if too
+ * many writes are outstanding. */
 static int sqlite_submit(struct store *store, const struct store_op *op)
 {
     struct sqlite_store *s = (struct sqlite_store *)store;
     if (s->n_waiting >= PENDING_MAX)
         return ERR_UNAVAILABLE;
-    struct sqlite_write *w = make_write(s, op);
-    if (w == NULL)
-        return ERR_NOMEM;
-    queue_push(&s->staged, w);
+    queue_push(&s->staged, make_write(s, op));
     s->n_waiting++;
     return 0;
 }

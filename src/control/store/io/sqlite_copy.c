@@ -56,8 +56,6 @@ static int insert_instance(struct sqlite_writer *w, const struct sqlite_copy_row
     spec_text_write(spec, scratch);
     if (scratch->len > 0)
         op.attributes = buf_cstr(scratch);
-    if (scratch->failed)
-        return SQLITE_NOMEM;
     return sqlite_write_op(w, &op, false);
 }
 

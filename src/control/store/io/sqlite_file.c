@@ -22,6 +22,7 @@
 #include "base/io/file.h"
 #include "base/log.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "control/store/io/sqlite_open.h"
 #include "control/store/io/sqlite_repair.h"
 #include "control/store/io/sqlite_rows.h"
@@ -180,14 +181,8 @@ static void log_damage(const struct sqlite_file *f)
 
 int sqlite_file_open(const char *path, struct sqlite_file **out, struct err *e)
 {
-    struct sqlite_file *f = calloc(1, sizeof(*f));
-    if (f == NULL)
-        return err_set_code(e, ERR_NOMEM);
-    f->path = strdup(path);
-    if (f->path == NULL) {
-        free(f);
-        return err_set_code(e, ERR_NOMEM);
-    }
+    struct sqlite_file *f = xcalloc(1, sizeof(*f));
+    f->path = xstrdup(path);
     read_boot_id(f);
     f->mark.registry_id = sqlite_new_registry_id();
     int rc = open_database(f, e);

@@ -114,8 +114,6 @@ static int read_attributes(struct loader *l, struct spec_input *in, struct err *
         return 0;
     buf_reset(&l->attributes);
     buf_append(&l->attributes, attributes, strlen(attributes) + 1);
-    if (l->attributes.failed)
-        return err_set_code(e, ERR_NOMEM);
     return spec_text_read(&l->text, (char *)l->attributes.data, in, e);
 }
 
@@ -190,8 +188,6 @@ static int load_record(struct loader *l, struct err *e)
     spec_unref(rec.spec);
     if (rc == 0)
         return 0;
-    if (rc == ERR_NOMEM)
-        return err_set(e, rc, "%s: out of memory", l->from->path);
     const char *reason = cause.text;
     if (reason[0] == '\0') /* The caller's function has rejected the record. */
         reason = "duplicate entry, or invalid name or value";

@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "control/sync/io/consul_watch.h"
 #include "control/sync/io/reconciler.h"
 #include "control/sync/options.h"
@@ -99,12 +100,6 @@ static bool is_replaced(const struct consul_import *m, const char *service, cons
     return false;
 }
 
-static void enqueue(struct consul_import *m, const char *service, const char *id)
-{
-    if (reconciler_enqueue(&m->reconciler, service, id) != 0)
-        reconciler_retry(&m->reconciler);
-}
-
 /* Queues the twins of `spec`, which may be NULL: those that are registered, and those that Consul lists. */
 static void enqueue_twins(struct consul_import *m, const struct service *s, const struct instance_spec *spec)
 {
@@ -112,12 +107,12 @@ static void enqueue_twins(struct consul_import *m, const struct service *s, cons
         return;
     const struct import_instance *twin = NULL;
     while ((twin = import_each_at(m->reconciler.import, s->name, spec, twin)) != NULL)
-        enqueue(m, s->name, twin->spec->id);
+        reconciler_enqueue(&m->reconciler, s->name, twin->spec->id);
     if (m->state == CONSUL_CURRENT)
         return;
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
         if (spec_is_from_consul(i->spec) && import_is_same_endpoint(i->spec, spec))
-            enqueue(m, s->name, i->spec->id);
+            reconciler_enqueue(&m->reconciler, s->name, i->spec->id);
 }
 
 static void on_change(void *self, const struct registry_change *change)
@@ -170,7 +165,6 @@ static struct instance_spec *outage_spec(struct consul_import *m, const struct i
         return spec_ref(i->spec);
     if (spec_edit(i->spec, make_silent, i->spec, &silent, NULL) == 0)
         return silent;
-    reconciler_retry(&m->reconciler);
     return spec_ref(i->spec);
 }
 
@@ -262,17 +256,17 @@ static void set_state(struct consul_import *m, enum consul_state state)
     m->stall_ms = UINT64_MAX;
 }
 
-static int on_withdraw(void *arg, const struct import_instance *i)
+static void on_withdraw(void *arg, const struct import_instance *i)
 {
     struct consul_import *m = arg;
     m->has_changes = true;
-    enqueue(m, i->service, i->spec->id);
-    return 0;
+    reconciler_enqueue(&m->reconciler, i->service, i->spec->id);
 }
 
 static int on_add(void *arg, const struct import_instance *i, const char *key, struct err *e)
 {
-    return on_withdraw(arg, i);
+    on_withdraw(arg, i);
+    return 0;
 }
 
 static void on_skipped(void *arg, const char *key, const char *reason)
@@ -369,7 +363,7 @@ static bool is_local_url(const struct config *c, const char *url)
     return len_without_slash(local) == len && strncmp(local, url, len) == 0;
 }
 
-/* Starts, restarts or ends the import. The keys outlast a reload. Returns 0 or ERR_NOMEM. */
+/* Starts, restarts or ends the import. The keys outlast a reload. Returns 0 or the error of consul_watch_new. */
 static int follow(struct consul_import *m, const struct module_settings *settings)
 {
     const struct consul_files *files = settings->files;
@@ -387,10 +381,9 @@ static int follow(struct consul_import *m, const struct module_settings *setting
     }
     CSTR_COPY(m->url, url);
     if (m->source == NULL) {
-        const struct import_sink sink = {m, on_add, on_withdraw, on_skipped, on_wake};
-        int rc = consul_source_new(&sink, core_deps(m->deps.core)->publisher, random_u64(), &m->source);
-        if (rc != 0)
-            return rc;
+        const struct import_sink sink = {
+            .arg = m, .add = on_add, .withdraw = on_withdraw, .report = on_skipped, .wake = on_wake};
+        m->source = consul_source_new(&sink, core_deps(m->deps.core)->publisher, random_u64());
         m->reconciler.import = consul_source_import(m->source);
         set_state(m, CONSUL_UNKNOWN);
         registry_set_tag_lender(m->registry, lend_tags, m, m->deps.time->now_ms);
@@ -419,9 +412,7 @@ static int load(struct config *c, void **out, struct err *e)
     const struct config_consul *o = consul_config(c);
     if (o->import == NULL)
         return 0;
-    struct consul_files *files = *out = calloc(1, sizeof(*files));
-    if (files == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct consul_files *files = *out = xcalloc(1, sizeof(*files));
     int rc = password_load(o->token_file, "[consul] token_file", &files->token, e);
     if (rc != 0 || !ascii_has_prefix(o->import, "https://"))
         return rc;

@@ -14,6 +14,7 @@
 #include "base/io/timer.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
+#include "base/xalloc.h"
 #include "control/sync/options.h"
 #include "platform/net/curl_loop.h"
 
@@ -136,7 +137,7 @@ static void on_response(void *arg, CURL *easy, CURLcode code)
     timer_restart_from_now(w->o.loop, &w->timer, 0);
 }
 
-/* Redirects are not followed, so the token goes only to the configured server. Returns false if memory runs out. */
+/* Redirects are not followed, so the token goes only to the configured server. Returns false if libcurl fails. */
 static bool set_options(struct consul_watch *w)
 {
     CURL *e = w->easy;
@@ -163,9 +164,7 @@ static bool set_options(struct consul_watch *w)
 
 int consul_watch_new(const struct consul_watch_options *o, struct consul_watch **out)
 {
-    struct consul_watch *w = calloc(1, sizeof(*w));
-    if (w == NULL)
-        return ERR_NOMEM;
+    struct consul_watch *w = xcalloc(1, sizeof(*w));
     w->o = *o;
     size_t len = strlen(o->url);
     CSTR_COPY_N(w->url, o->url, o->url[len - 1] == '/' ? len - 1 : len);

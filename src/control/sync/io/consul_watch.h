@@ -20,7 +20,7 @@ struct consul_watch_options {
 
 struct consul_watch;
 
-/* Starts the watch, which borrows the objects in `o`. Returns 0 or ERR_NOMEM. */
+/* Starts the watch, which borrows the objects in `o`. Returns 0, or ERR_NOMEM if libcurl fails. */
 int consul_watch_new(const struct consul_watch_options *o, struct consul_watch **out) MUST_CHECK;
 /* During `done`, returns whether Consul has said that the listing omits what the token may not read. */
 bool consul_watch_is_filtered(const struct consul_watch *w);

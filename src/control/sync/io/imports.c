@@ -9,6 +9,7 @@
 
 #include "base/log.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "control/sync/io/module.h"
 #include "control/sync/io/reconciler.h"
 #include "platform/etcd/options.h"
@@ -37,14 +38,18 @@ static void apply_effects(struct imports *m)
     effects_clear(&m->effects);
 }
 
+/* After an upgrade has handed a standalone registry to the new process, this one must not change it. */
+static bool is_handed_over(void *arg)
+{
+    const struct imports *m = arg;
+    return m->deps.lifecycle->upgrade == UPGRADE_HANDED_OVER;
+}
+
 /* Adds an imported instance to a standalone registry as a static one. Returns ERR_BADARG if a service file defines it,
- * or else the registry's result. After an upgrade has handed the registry to the new process, this one must not change
- * it, and returns ERR_NOMEM so that the importer retries soon. */
+ * or else the registry's result. */
 static int on_add(void *arg, const struct import_instance *i, const char *key, struct err *e)
 {
     struct imports *m = arg;
-    if (m->deps.lifecycle->upgrade == UPGRADE_HANDED_OVER)
-        return ERR_NOMEM;
     char origin[sizeof(IMPORT_ORIGIN) + IMPORT_KEY_MAX];
     const char *file = registry_origin(m->deps.registry, i->service, i->spec->id, ORIGIN_FILE);
     if (file != NULL) {
@@ -57,28 +62,25 @@ static int on_add(void *arg, const struct import_instance *i, const char *key, s
     return rc;
 }
 
-/* Removes an imported instance and its saved health state from a standalone server. After an upgrade has handed the
- * registry to the new process, it only returns ERR_NOMEM, so that the importer retries soon. */
-static int on_withdraw(void *arg, const struct import_instance *i)
+/* Removes an imported instance and its saved health state from a standalone server. */
+static void on_withdraw(void *arg, const struct import_instance *i)
 {
     struct imports *m = arg;
-    if (m->deps.lifecycle->upgrade == UPGRADE_HANDED_OVER)
-        return ERR_NOMEM;
-    int rc = registry_remove_static(m->deps.registry, i->service, i->spec->id, m->deps.time->now_ms, &m->effects);
+    registry_remove_static(m->deps.registry, i->service, i->spec->id, m->deps.time->now_ms, &m->effects);
     apply_effects(m);
     core_delete_saved_health(m->deps.core, i->service, i->spec->id);
-    return rc;
 }
 
-static int on_cluster_withdraw(void *arg, const struct import_instance *i)
+static void on_cluster_withdraw(void *arg, const struct import_instance *i)
 {
-    return reconciler_enqueue(&((struct imports *)arg)->reconciler, i->service, i->spec->id);
+    reconciler_enqueue(&((struct imports *)arg)->reconciler, i->service, i->spec->id);
 }
 
 /* Adding and withdrawing are the same: the reconciler decides later what the instance needs. */
 static int on_cluster_add(void *arg, const struct import_instance *i, const char *key, struct err *e)
 {
-    return on_cluster_withdraw(arg, i);
+    on_cluster_withdraw(arg, i);
+    return 0;
 }
 
 /* Logs a skipped key. If `key` is NULL, stores and logs an etcd outage instead, or its end if `reason` is NULL too. */
@@ -106,38 +108,33 @@ static void on_wake(void *arg)
     main_loop_wake(((struct imports *)arg)->deps.main_loop);
 }
 
-/* Creates m->import for the sources in [etcd] import, with the sink of a cluster node or a standalone server. Returns 0
- * or ERR_NOMEM. */
-static int make_import(struct imports *m, const struct config *c, struct etcd *etcd)
+/* Creates m->import for the sources in [etcd] import, with the sink of a cluster node or a standalone server. */
+static void make_import(struct imports *m, const struct config *c, struct etcd *etcd)
 {
-    struct import_sink sink = {.arg = m, .add = on_add, .withdraw = on_withdraw, .report = on_report, .wake = on_wake};
+    struct import_sink sink = {.arg = m, .report = on_report, .wake = on_wake};
     if (m->deps.is_cluster) {
         sink.add = on_cluster_add;
         sink.withdraw = on_cluster_withdraw;
+    } else {
+        sink.add = on_add;
+        sink.withdraw = on_withdraw;
+        sink.is_paused = is_handed_over;
     }
     struct import_options o = {.seed = random_u64()};
-    struct import_source *sources;
-    int rc = import_sources(etcd_config(c)->import, etcd_config(c)->n_import, c->dns.domains, c->dns.n_domains,
-                            &sources, &o.n_sources);
-    if (rc != 0)
-        return rc;
+    struct import_source *sources = import_sources(etcd_config(c)->import, etcd_config(c)->n_import, c->dns.domains,
+                                                   c->dns.n_domains, &o.n_sources);
     for (size_t i = 0; i < o.n_sources; i++)
         sources[i].records_key = m->deps.is_cluster;
     o.sources = sources;
-    rc = import_new(&o, &sink, etcd, &m->import);
+    m->import = import_new(&o, &sink, etcd);
     free(sources);
-    return rc;
 }
 
-int imports_new(const struct etcdsync_module_deps *deps, const struct config *c, struct etcd *etcd,
-                struct imports **out)
+struct imports *imports_new(const struct etcdsync_module_deps *deps, const struct config *c, struct etcd *etcd)
 {
-    *out = NULL;
     if (etcd_config(c)->n_import == 0)
-        return 0;
-    struct imports *m = calloc(1, sizeof(*m));
-    if (m == NULL)
-        return ERR_NOMEM;
+        return NULL;
+    struct imports *m = xcalloc(1, sizeof(*m));
     m->deps = *deps;
     /* A cluster node does not wait, because the shared registry already contains the imported instances. */
     if (!deps->is_cluster)
@@ -146,14 +143,9 @@ int imports_new(const struct etcdsync_module_deps *deps, const struct config *c,
         .core = deps->core, .main_loop = deps->main_loop, .time = deps->time, .marker = META_ETCD_KEY};
     reconciler_init(&m->reconciler);
     effects_init(&m->effects);
-    int rc = make_import(m, c, etcd);
-    if (rc != 0) {
-        imports_free(m);
-        return rc;
-    }
+    make_import(m, c, etcd);
     m->reconciler.import = m->import;
-    *out = m;
-    return 0;
+    return m;
 }
 
 void imports_free(struct imports *m)

@@ -10,9 +10,8 @@
 struct etcdsync_module_deps;
 struct imports;
 
-/* Returns 0 or ERR_NOMEM. Sets `*out` to NULL if no import is configured; all other functions accept NULL. */
-int imports_new(const struct etcdsync_module_deps *deps, const struct config *c, struct etcd *etcd,
-                struct imports **out) MUST_CHECK;
+/* Returns NULL if no import is configured; all other functions accept NULL. */
+struct imports *imports_new(const struct etcdsync_module_deps *deps, const struct config *c, struct etcd *etcd);
 void imports_free(struct imports *m); /* Call after the event loop has stopped. */
 /* Runs the importer at the end of each event loop iteration, and logs when the initial import is complete. In a
  * cluster, the leader then reconciles the registry. A standalone server ends its startup once that import completes or

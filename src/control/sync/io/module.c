@@ -42,21 +42,18 @@ static void on_export_wake(void *self)
     main_loop_wake(((struct etcdsync *)self)->deps.main_loop);
 }
 
-/* Creates s->export for the targets in [etcd] export. Returns 0 or ERR_NOMEM. */
-static int start_export(struct etcdsync *s, const struct config *c)
+/* Creates s->export for the targets in [etcd] export. */
+static void start_export(struct etcdsync *s, const struct config *c)
 {
     const struct config_etcd *etcd = etcd_config(c);
     const struct export_sink sink = {.arg = s, .report = on_export_report, .wake = on_export_wake};
     uint32_t ttl_s = 2 * etcd->session_s; /* A new leader is elected only after the session expires. */
     struct export_options o = {.ttl_s = MAX(ttl_s, EXPORT_TTL_MIN_S), .seed = random_u64()};
-    struct import_source *sources;
-    int rc = import_sources(etcd->export, etcd->n_export, c->dns.domains, c->dns.n_domains, &sources, &o.n_sources);
-    if (rc != 0)
-        return rc;
+    struct import_source *sources =
+        import_sources(etcd->export, etcd->n_export, c->dns.domains, c->dns.n_domains, &o.n_sources);
     o.sources = sources;
-    rc = export_new(&o, &sink, s->deps.registry, s->etcd, &s->export);
+    s->export = export_new(&o, &sink, s->deps.registry, s->etcd);
     free(sources);
-    return rc;
 }
 
 /* The leader or a standalone server writes the keys. During an upgrade, the old process does until the handover. */
@@ -90,10 +87,10 @@ int etcdsync_module_start(struct etcdsync *s, const struct etcdsync_module_deps 
     int rc = etcd_open(deps->loop, etcd_config(c), password, &s->etcd, e);
     if (rc != 0)
         return rc;
-    rc = imports_new(deps, c, s->etcd, &s->imports);
-    if (rc != 0 || etcd_config(c)->n_export == 0)
-        return rc;
-    return start_export(s, c);
+    s->imports = imports_new(deps, c, s->etcd);
+    if (etcd_config(c)->n_export > 0)
+        start_export(s, c);
+    return 0;
 }
 
 static void on_event(void *self, enum module_event event)

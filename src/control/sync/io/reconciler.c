@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/log.h"
+#include "base/xalloc.h"
 
 #define RETRY_MS        5000 /* Delay before a full reconciliation after a rejected request. */
 #define ITEMS_PER_TICK  1000
@@ -16,18 +17,15 @@ struct pending_import {
     char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];
 };
 
-int reconciler_enqueue(struct reconciler *m, const char *service, const char *id)
+void reconciler_enqueue(struct reconciler *m, const char *service, const char *id)
 {
     if (!m->is_active)
-        return 0;
-    struct pending_import *item = malloc(sizeof(*item));
-    if (item == NULL)
-        return ERR_NOMEM;
+        return;
+    struct pending_import *item = xmalloc(sizeof(*item));
     strcpy(item->service, service); /* Both names have been validated, so they fit. */
     strcpy(item->id, id);
     list_push(&m->pending, &item->link);
     main_loop_wake(m->main_loop);
-    return 0;
 }
 
 static bool owns(const struct reconciler *m, const struct instance_spec *spec)
@@ -97,40 +95,30 @@ void reconciler_change(struct reconciler *m, const struct registry_change *chang
     const char *id = old != NULL ? old->id : new->id;
     bool has_key = m->import != NULL && import_find(m->import, service, id) != NULL;
     /* The key may have been deleted while the registration was being written. */
-    if ((has_key || owns(m, new)) && reconciler_enqueue(m, service, id) != 0)
-        reconciler_retry(m);
+    if (has_key || owns(m, new))
+        reconciler_enqueue(m, service, id);
 }
 
 /* ── full reconciliation ── */
 
 /* Queues the registered instances of this source. Their keys may have been deleted while there was no leader. */
-static int enqueue_registered(struct reconciler *m)
+static void enqueue_registered(struct reconciler *m)
 {
     const struct registry *registry = core_deps(m->core)->registry;
-    for (struct service *s = registry_each(registry, NULL); s != NULL; s = registry_each(registry, s)) {
-        LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
-            if (!owns(m, i->spec))
-                continue;
-            int rc = reconciler_enqueue(m, s->name, i->spec->id);
-            if (rc != 0)
-                return rc;
-        }
-    }
-    return 0;
+    for (struct service *s = registry_each(registry, NULL); s != NULL; s = registry_each(registry, s))
+        LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+            if (owns(m, i->spec))
+                reconciler_enqueue(m, s->name, i->spec->id);
 }
 
-/* Queues every instance that has an imported key, and every imported one whose key is gone. Returns 0 or ERR_NOMEM. */
-static int enqueue_all(struct reconciler *m)
+/* Queues every instance that has an imported key, and every imported one whose key is gone. */
+static void enqueue_all(struct reconciler *m)
 {
-    int rc = enqueue_registered(m);
-    if (rc != 0 || m->import == NULL)
-        return rc;
-    for (const struct import_instance *i = import_each(m->import, NULL); i != NULL; i = import_each(m->import, i)) {
-        rc = reconciler_enqueue(m, i->service, i->spec->id);
-        if (rc != 0)
-            return rc;
-    }
-    return 0;
+    enqueue_registered(m);
+    if (m->import == NULL)
+        return;
+    for (const struct import_instance *i = import_each(m->import, NULL); i != NULL; i = import_each(m->import, i))
+        reconciler_enqueue(m, i->service, i->spec->id);
 }
 
 void reconciler_tick(struct reconciler *m, bool is_active)
@@ -142,8 +130,7 @@ void reconciler_tick(struct reconciler *m, bool is_active)
     if (!m->is_active || m->time->mono_ms >= m->rescan_ms) {
         m->is_active = true;
         m->rescan_ms = UINT64_MAX;
-        if (enqueue_all(m) != 0)
-            reconciler_retry(m);
+        enqueue_all(m);
     }
     for (int n = 0; n < ITEMS_PER_TICK && !list_is_empty(&m->pending) && !core_is_full(m->core); n++) {
         struct pending_import *item = CONTAINER_OF(m->pending.next, struct pending_import, link);

@@ -30,8 +30,8 @@ struct reconciler {
 };
 
 void reconciler_init(struct reconciler *m); /* Uses up one of the core's reply handlers. */
-/* Queues an instance, unless the reconciler is inactive. Returns 0 or ERR_NOMEM. */
-int reconciler_enqueue(struct reconciler *m, const char *service, const char *id) MUST_CHECK;
+/* Queues an instance, unless the reconciler is inactive. */
+void reconciler_enqueue(struct reconciler *m, const char *service, const char *id);
 void reconciler_retry(struct reconciler *m); /* Schedules a full reconciliation, after a failure. */
 void reconciler_change(struct reconciler *m,
                        const struct registry_change *change); /* Call for every registry change. */

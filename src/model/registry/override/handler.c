@@ -7,7 +7,7 @@
 #include "model/registry/write/commit.h"
 
 /* Returns the setting to store: the requested override, with the current weight, priority and reason where it has none.
- * The caller frees it. Returns NULL if out of memory. */
+ * The caller frees it. */
 static struct registry_setting *merge(const struct registry_setting *requested, const union setting_value *current)
 {
     const struct override *old = &current->override;

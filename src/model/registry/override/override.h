@@ -100,7 +100,7 @@ bool registry_drain_is_inherited(const struct registry *r, const char *own, uint
 /* Returns whether `own` has a client that is not silent, and is known to run on a machine other than `machine`. */
 bool registry_host_is_shared(const struct registry *r, const char *own, uint64_t machine);
 /* Applies the changed overrides to their targets. registry_step does so itself, except while a replica is loading.
- * `actor` may be NULL. After ERR_NOMEM, execute the effects and call it again. */
-int overrides_apply(struct registry *r, const struct actor *actor, struct effects *out);
+ * `actor` may be NULL. */
+void overrides_apply(struct registry *r, const struct actor *actor, struct effects *out);
 
 #endif

@@ -1,6 +1,4 @@
-/* An account holds the usage of one token name. An instance is charged to its author, and a write to its actor.
- *
- * Charging cannot fail, because it follows a commit. Without memory for an account or a name, the usage is too low. */
+/* An account holds the usage of one token name. An instance is charged to its author, and a write to its actor. */
 #ifndef MODEL_REGISTRY_QUOTA_ACCOUNT_H
 #define MODEL_REGISTRY_QUOTA_ACCOUNT_H
 
@@ -51,13 +49,13 @@ void accounts_init(struct accounts *all, uint64_t key);
 void accounts_fini(struct accounts *all); /* Also accepts a zeroed struct. */
 /* Returns the account of a token name, or NULL if it has none or `token` is NULL. */
 struct account *account_find(const struct accounts *all, const char *token);
-/* Finds or creates the account of a token name. Returns NULL if `token` is NULL or memory is short. */
+/* Finds or creates the account of a token name. Returns NULL if `token` is NULL. */
 struct account *account_get(struct accounts *all, const char *token);
 /* Gets the quota of a token name. Returns false if it has none. */
 bool accounts_quota(const struct accounts *all, const char *token, struct quota *out);
 /* Returns the storage that the account will use once its registrations in flight have committed. */
 uint64_t account_storage(const struct account *a);
-/* Subtracts from the account's storage. It stops at 0, because the charge may have failed for lack of memory. */
+/* Subtracts from the account's storage. It stops at 0. */
 void account_release(struct account *a, uint64_t bytes);
 
 /* storage.c. In these functions, `service` is a normalized name. */

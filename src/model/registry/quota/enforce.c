@@ -30,14 +30,14 @@ void registry_set_quotas(struct registry *r, quota_lookup_fn *fn, void *arg)
     r->accounts.lookup_arg = arg;
 }
 
-/* Returns false if the actor, which may be NULL or empty, has no quota, or if there is no memory for its account. */
+/* Returns false if the actor, which may be NULL or empty, has no quota. */
 static bool find_writer(struct registry *r, const struct actor *actor, struct quota_subject *out)
 {
     const char *token = actor_token(actor);
     if (token[0] == '\0' || !accounts_quota(&r->accounts, token, &out->quota))
         return false;
     out->account = account_get(&r->accounts, token);
-    return out->account != NULL;
+    return true;
 }
 
 /* ── the write rate ── */

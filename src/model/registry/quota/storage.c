@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/xalloc.h"
 #include "model/registry/check.h"
 
 enum {
@@ -206,9 +207,7 @@ void storage_charge(struct accounts *all, const char *service, const struct inst
     while (next_name(&w)) {
         struct charged_name *name = find_name(all, w.hash);
         if (name == NULL) {
-            name = calloc(1, sizeof(*name));
-            if (name == NULL)
-                continue;
+            name = xcalloc(1, sizeof(*name));
             map_insert(&all->names, &name->node, w.hash);
             a->stored_bytes += w.bytes;
         }

@@ -37,8 +37,7 @@ const char *setting_kind_name(enum setting_kind kind); /* Returns the name that 
 /* Finds the kind whose name is the `len` bytes at `name`. Returns false if there is none. */
 bool setting_kind_parse(const char *name, size_t len, enum setting_kind *out);
 
-/* Copies a setting with its key and value into one allocation, which the caller releases with free(). Returns NULL if
- * out of memory. */
+/* Copies a setting with its key and value into one allocation, which the caller releases with free(). */
 struct registry_setting *setting_copy(const struct registry_setting *s);
 
 #endif

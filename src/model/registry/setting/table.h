@@ -34,12 +34,12 @@ struct setting_table {
         *dead; /* What this step has deleted. Its effect points to the key, so the next step frees it. */
 };
 
-/* Frees all entries, which must have no writes. Accepts a table that is zeroed or failed to initialize. */
+/* Frees all entries, which must have no writes. Accepts a table that is zeroed. */
 void setting_table_fini(struct setting_table *t);
 
 /* Finds an entry, with or without a value. Returns NULL if absent. */
 struct setting_entry *setting_entry_find(const struct setting_table *t, enum setting_kind kind, const char *key);
-/* Like setting_entry_find, but adds a missing entry. Returns NULL if out of memory. */
+/* Like setting_entry_find, but adds a missing entry. */
 struct setting_entry *setting_entry_find_or_add(struct setting_table *t, enum setting_kind kind, const char *key);
 /* Frees an entry that has neither a value nor a write. */
 void setting_entry_discard_if_unused(struct setting_table *t, struct setting_entry *e);

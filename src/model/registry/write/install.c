@@ -1,6 +1,4 @@
-/* Gives an entry a spec, an owner and check state, or takes them away. Unchanged checks keep their state.
- *
- * Nothing here can fail, because the store has already committed the change. */
+/* Gives an entry a spec, an owner and check state, or takes them away. Unchanged checks keep their state. */
 #include "model/registry/write/install.h"
 
 #include <string.h>
@@ -163,22 +161,18 @@ void entry_append(struct registry *r, struct entry *e, uint64_t now_ms)
     list_push(&e->pub.service->ordered, &e->pub.link);
 }
 
-void entry_install(struct registry *r, struct entry *e, struct instance_spec *spec, struct instance_checks *checks,
-                   uint64_t now_ms)
+void entry_install(struct registry *r, struct entry *e, struct instance_spec *spec, uint64_t now_ms)
 {
     struct instance_spec *check_source = check_source_for(e, spec);
     if (check_source != NULL) {
-        if (is_same_target(e, spec, check_source))
-            checks_attach(checks, check_source, e->pub.checks->epoch);
-        else
-            checks_attach(checks, check_source, ++r->next_epoch);
+        uint32_t epoch = is_same_target(e, spec, check_source) ? e->pub.checks->epoch : ++r->next_epoch;
+        struct instance_checks *checks = checks_new(check_source, epoch);
         begin_checks(e, checks, now_ms);
         checks_replace(e, checks);
     } else if (renew_timeout_ms(spec) > 0 || spec_is_silent(spec)) {
-        checks_replace(e, checks); /* It holds no checks, but the state of the timeout and of a silent client. */
+        checks_replace(e, checks_new(NULL, 0)); /* It holds the state of the timeout and of a silent client. */
     } else {
         checks_clear(e->pub.checks);
-        checks_free(checks);
     }
     entry_set_spec(r, e, spec);
     (void)overdue_restart(e, now_ms);

@@ -1,4 +1,4 @@
-/* Changes to an entry's spec, checks and owner. None of them can fail. */
+/* Changes to an entry's spec, checks and owner. */
 #ifndef MODEL_REGISTRY_WRITE_INSTALL_H
 #define MODEL_REGISTRY_WRITE_INSTALL_H
 
@@ -12,11 +12,10 @@ char *entry_check_tags_with(const struct entry *e, struct instance_spec *spec, u
 
 /* Appends a newly registered instance to its service's list. */
 void entry_append(struct registry *r, struct entry *e, uint64_t now_ms);
-/* Gives the entry a reference to `spec`, and the preallocated `checks`, which it takes over. Unchanged checks keep
- * their state. It also restarts RENEW_TIMEOUT, charges the instance to its author, and updates the resolved
- * addresses and override flags. The next step releases the old spec. */
-void entry_install(struct registry *r, struct entry *e, struct instance_spec *spec, struct instance_checks *checks,
-                   uint64_t now_ms);
+/* Gives the entry a reference to `spec`, and state for its checks. Unchanged checks keep their state. It also restarts
+ * RENEW_TIMEOUT, charges the instance to its author, and updates the resolved addresses and override flags. The next
+ * step releases the old spec. */
+void entry_install(struct registry *r, struct entry *e, struct instance_spec *spec, uint64_t now_ms);
 /* Sets the node that owns the lease (NULL for this node), and updates the per-node instance counts. */
 void entry_set_remote_owner(struct entry *e, struct node_info *remote_owner);
 /* Like entry_set_remote_owner for another node, and also drops the local lease and checks. */

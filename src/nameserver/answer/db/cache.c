@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/counter.h"
+#include "base/xalloc.h"
 
 #define BUCKET_SIZE  (CACHE_WAYS * sizeof(struct template_entry))
 #define BUCKETS_MIN  1024
@@ -22,21 +23,18 @@ static struct template_entry *find_free_entry(struct template_entry *bucket)
     return NULL;
 }
 
-/* Moves the entries to a table of n buckets. Returns false if out of memory. The old table stays readable until
- * cache_collect. */
-static bool resize(struct template_cache *c, uint32_t n)
+/* Moves the entries to a table of n buckets. The old table stays readable until cache_collect. */
+static void resize(struct template_cache *c, uint32_t n)
 {
     const struct template_cache old = {.entries = c->entries, .mask = c->mask, .memory = c->memory};
-    struct retired *memory = malloc((n + 2) * BUCKET_SIZE); /* With room for the header and for alignment. */
-    if (memory == NULL)
-        return false;
+    struct retired *memory = xmalloc((n + 2) * BUCKET_SIZE); /* With room for the header and for alignment. */
     c->memory = memory;
     uintptr_t after_header = (uintptr_t)(memory + 1);
     c->entries = (void *)((after_header + BUCKET_SIZE - 1) / BUCKET_SIZE * BUCKET_SIZE);
     c->mask = n - 1;
     memset(c->entries, 0, n * BUCKET_SIZE);
     if (old.memory == NULL)
-        return true;
+        return;
     for (size_t i = 0; i < (old.mask + (size_t)1) * CACHE_WAYS; i++) {
         if (old.entries[i].tag == 0)
             continue;
@@ -46,17 +44,14 @@ static bool resize(struct template_cache *c, uint32_t n)
             e->cached->entry = e;
     }
     retire(&c->old_tables, old.memory);
-    return true;
 }
 
-int cache_init(struct template_cache *c, size_t budget)
+void cache_init(struct template_cache *c, size_t budget)
 {
     *c = (struct template_cache){.budget = budget};
     list_init(&c->templates);
     list_init(&c->unused);
-    if (!resize(c, BUCKETS_MIN))
-        return ERR_NOMEM;
-    return 0;
+    resize(c, BUCKETS_MIN);
 }
 
 void cache_fini(struct template_cache *c)
@@ -81,8 +76,7 @@ struct template_entry *cache_add(struct template_cache *c, uint64_t key, struct 
 {
     struct template_entry *e = find_free_entry(cache_bucket(c, key));
     while (e == NULL && c->mask + 1 < CACHE_BUCKETS_MAX) {
-        if (!resize(c, 2 * (c->mask + 1)))
-            break;
+        resize(c, 2 * (c->mask + 1));
         e = find_free_entry(cache_bucket(c, key));
     }
     uint64_t random = rng_u64(rng);

@@ -59,9 +59,8 @@ struct template_cache {
     _Atomic uint64_t n, bytes;      /* Totals of `templates`. Other threads may read them. */
 };
 
-/* Initialises an empty cache for `budget` bytes of templates. Returns 0 or ERR_NOMEM; call cache_fini in either
- * case. */
-int cache_init(struct template_cache *c, size_t budget) MUST_CHECK;
+/* Initialises an empty cache for `budget` bytes of templates. */
+void cache_init(struct template_cache *c, size_t budget);
 /* Frees all templates and tables of the cache, but not the struct itself. */
 void cache_fini(struct template_cache *c);
 

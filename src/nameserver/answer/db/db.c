@@ -6,16 +6,14 @@
 
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/xalloc.h"
 
 #define CACHES_BYTES    ((size_t)256 << 20) /* Limit on the cached templates of all readers together. */
 #define CACHE_BYTES_MIN ((size_t)16 << 20)  /* The least that a reader may use, however many there are. */
 
-/* Appends a reader to db->readers. After ERR_NOMEM, answer_db_free releases whatever was allocated. */
-static int reader_new(struct answer_db *db, uint64_t seed, size_t cache_bytes)
+static struct answer_reader *reader_new(struct answer_db *db, uint64_t seed, size_t cache_bytes)
 {
-    struct answer_reader *r = NULL;
-    if (posix_memalign((void **)&r, _Alignof(struct answer_reader), sizeof(*r)) != 0)
-        return ERR_NOMEM;
+    struct answer_reader *r = xaligned_alloc(_Alignof(struct answer_reader), sizeof(*r));
     memset(r, 0, sizeof(*r));
     r->db = db;
     rcu_add_reader(&db->rcu, &r->rcu);
@@ -23,42 +21,22 @@ static int reader_new(struct answer_db *db, uint64_t seed, size_t cache_bytes)
     template_source_init(&r->scratch.source);
     buf_init(&r->scratch.members, 0);
     buf_init(&r->scratch.dedupe, 0);
-    db->readers[db->n_readers++] = r;
-    return cache_init(&r->cache, MAX(cache_bytes, CACHE_BYTES_MIN));
+    cache_init(&r->cache, MAX(cache_bytes, CACHE_BYTES_MIN));
+    return r;
 }
 
-/* Sets up a zeroed database and its readers. After ERR_NOMEM, answer_db_free releases whatever was allocated. */
-static int db_init(struct answer_db *db, unsigned n_readers, uint64_t seed)
+struct answer_db *answer_db_new(unsigned n_readers, uint64_t seed)
 {
+    struct answer_db *db = xcalloc(1, sizeof(*db));
     rcu_init(&db->rcu);
     struct rng rng = {.state = seed};
     db->key = rng_u64(&rng);
-    db->readers = calloc(n_readers, sizeof(struct answer_reader *));
-    if (db->readers == NULL)
-        return ERR_NOMEM;
-    int rc = answer_db_set_host(db, NULL, 0);
-    if (rc != 0)
-        return rc;
-    for (unsigned i = 0; i < n_readers; i++) {
-        rc = reader_new(db, rng_u64(&rng), CACHES_BYTES / n_readers);
-        if (rc != 0)
-            return rc;
-    }
-    return 0;
-}
-
-int answer_db_new(unsigned n_readers, uint64_t seed, struct answer_db **out)
-{
-    struct answer_db *db = calloc(1, sizeof(*db));
-    if (db == NULL)
-        return ERR_NOMEM;
-    int rc = db_init(db, n_readers, seed);
-    if (rc != 0) {
-        answer_db_free(db);
-        return rc;
-    }
-    *out = db;
-    return 0;
+    answer_db_set_host(db, NULL, 0);
+    db->n_readers = n_readers;
+    db->readers = xcalloc(n_readers, sizeof(struct answer_reader *));
+    for (unsigned i = 0; i < n_readers; i++)
+        db->readers[i] = reader_new(db, rng_u64(&rng), CACHES_BYTES / n_readers);
+    return db;
 }
 
 void answer_db_free(struct answer_db *db)
@@ -95,18 +73,15 @@ void answer_db_set_view(struct answer_db *db, enum answer_db_view view)
     atomic_store_explicit(&db->view, view, memory_order_release);
 }
 
-int answer_db_set_host(struct answer_db *db, const struct balance_source *sources, uint32_t n)
+void answer_db_set_host(struct answer_db *db, const struct balance_source *sources, uint32_t n)
 {
-    struct answer_host *host = calloc(1, sizeof(*host) + n * sizeof(*sources));
-    if (host == NULL)
-        return ERR_NOMEM;
+    struct answer_host *host = xcalloc(1, sizeof(*host) + n * sizeof(*sources));
     if (n > 0)
         memcpy(host->sources, sources, n * sizeof(*sources));
     balance_host_init(&host->addresses, host->sources, n);
     struct answer_host *old = atomic_exchange(&db->host, host);
     if (old != NULL)
         retire(&db->batch, &old->retired);
-    return 0;
 }
 
 const struct answer_counters *answer_reader_counters(const struct answer_reader *r)

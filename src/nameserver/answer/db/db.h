@@ -17,7 +17,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/err.h"
 #include "base/metrics.h"
 #include "dns/name.h"
 
@@ -32,8 +31,8 @@ struct answer_options {
     const char *server_id; /* Text of id.server: the host name or the configured id. */
 };
 
-/* Creates an empty database for `n_readers` workers. Returns 0 or ERR_NOMEM. */
-int answer_db_new(unsigned n_readers, uint64_t seed, struct answer_db **out) MUST_CHECK;
+/* Creates an empty database for `n_readers` workers. */
+struct answer_db *answer_db_new(unsigned n_readers, uint64_t seed);
 /* Frees the database. All workers must have stopped. Accepts NULL. */
 void answer_db_free(struct answer_db *db);
 /* Returns the reader of the worker with this index. The database owns it. */
@@ -58,9 +57,8 @@ enum answer_db_view {
 };
 /* Sets the freshness of the data, which is initially VIEW_CURRENT. Control thread only. */
 void answer_db_set_view(struct answer_db *db, enum answer_db_view view);
-/* Copies this host's addresses, by which local clients sort responses. On ERR_NOMEM the previous ones remain in use.
- * Control thread only. */
-int answer_db_set_host(struct answer_db *db, const struct balance_source *sources, uint32_t n) MUST_CHECK;
+/* Copies this host's addresses, by which local clients sort responses. Control thread only. */
+void answer_db_set_host(struct answer_db *db, const struct balance_source *sources, uint32_t n);
 
 /* Per-worker counters. Only the owning worker writes them; other threads read them with relaxed atomics. */
 #define ANSWER_TYPES 66 /* Query types up to HTTPS (65) are counted individually, all others at index 0. */

@@ -7,6 +7,7 @@
 
 #include "base/hash.h"
 #include "base/must.h"
+#include "base/xalloc.h"
 
 #define SLOT_EMPTY     0
 #define SLOT_TOMBSTONE 1
@@ -38,15 +39,13 @@ static void insert(struct id_filter *f, uint32_t hash)
     atomic_store_explicit(&f->hashes[i], hash, memory_order_release);
 }
 
-/* Returns a copy of `old` (may be NULL) with room for more than `n` entries, or NULL if out of memory. */
+/* Returns a copy of `old` (may be NULL) with room for more than `n` entries. */
 static struct id_filter *copy(const struct id_filter *old, uint32_t n)
 {
     uint32_t cap = SLOTS_MIN;
     while (5 * (uint64_t)cap < 8 * (uint64_t)n) /* At most five eighths full. */
         cap *= 2;
-    struct id_filter *f = calloc(1, sizeof(*f) + cap * sizeof(f->hashes[0]));
-    if (f == NULL)
-        return NULL;
+    struct id_filter *f = xcalloc(1, sizeof(*f) + cap * sizeof(f->hashes[0]));
     f->mask = cap - 1;
     for (uint32_t i = 0; old != NULL && i <= old->mask; i++) {
         uint32_t hash = load_slot(old, i);
@@ -70,18 +69,14 @@ static bool has_room(const struct id_filter *f)
     return 4 * ((uint64_t)f->n_used + 1) <= 3 * ((uint64_t)f->mask + 1);
 }
 
-int id_filter_add(struct id_filter **f, uint32_t hash, struct retire_batch *batch)
+void id_filter_add(struct id_filter **f, uint32_t hash, struct retire_batch *batch)
 {
     const struct id_filter *old = *f;
     if (old == NULL || !has_room(old)) {
         uint32_t n_live = old != NULL ? old->n_live : 0;
-        struct id_filter *next = copy(old, n_live + 1);
-        if (next == NULL)
-            return ERR_NOMEM;
-        replace(f, next, batch);
+        replace(f, copy(old, n_live + 1), batch);
     }
     insert(*f, hash);
-    return 0;
 }
 
 void id_filter_remove(struct id_filter **f, uint32_t hash, struct retire_batch *batch)
@@ -100,9 +95,7 @@ void id_filter_remove(struct id_filter **f, uint32_t hash, struct retire_batch *
     }
     if (old->mask < SHRINK_MIN || 8 * (uint64_t)old->n_live > old->mask)
         return;
-    struct id_filter *next = copy(old, old->n_live);
-    if (next != NULL) /* Keep the large block if allocation fails. */
-        replace(f, next, batch);
+    replace(f, copy(old, old->n_live), batch);
 }
 
 bool id_filter_has(const struct id_filter *f, uint32_t hash)

@@ -11,7 +11,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/err.h"
 #include "base/rcu_retire.h"
 
 struct id_filter {
@@ -23,9 +22,8 @@ struct id_filter {
 
 /* Hashes a label, which must be normalised (lower case, '_' replaced by '-'). */
 uint32_t id_filter_hash(const void *id, size_t len, uint64_t key);
-/* Adds a hash. `*f` is NULL for an empty set. May replace `*f` and retire the old block to `batch`. Returns 0, or
- * ERR_NOMEM with the filter unchanged. */
-int id_filter_add(struct id_filter **f, uint32_t hash, struct retire_batch *batch) MUST_CHECK;
+/* Adds a hash. `*f` is NULL for an empty set. May replace `*f` and retire the old block to `batch`. */
+void id_filter_add(struct id_filter **f, uint32_t hash, struct retire_batch *batch);
 /* Removes a hash, which must be present. May replace `*f` by a smaller copy, or by NULL if the set has become empty,
  * and retire the old block to `batch`. */
 void id_filter_remove(struct id_filter **f, uint32_t hash, struct retire_batch *batch);

@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "base/xalloc.h"
 #include "nameserver/answer/db/members.h"
 #include "base/hash.h"
 #include "base/must.h"
@@ -120,13 +121,11 @@ static void block_insert(struct index_block *b, uint64_t word)
     atomic_store_explicit(&b->words[at], word, memory_order_release);
 }
 
-/* Copies `old` (may be NULL) into a block with room for over `n` words and retires it. NULL if out of memory. */
+/* Copies `old` (may be NULL) into a block with room for over `n` words and retires it. */
 static struct index_block *block_copy(struct index_block *old, uint32_t n, struct retire_batch *batch)
 {
     size_t cap = (size_t)n + (size_t)n * 3 / 5 + 1;
-    struct index_block *b = calloc(1, sizeof(*b) + cap * sizeof(b->words[0]));
-    if (b == NULL)
-        return NULL;
+    struct index_block *b = xcalloc(1, sizeof(*b) + cap * sizeof(b->words[0]));
     b->cap = (uint32_t)cap;
     if (old == NULL)
         return b;
@@ -139,7 +138,7 @@ static struct index_block *block_copy(struct index_block *old, uint32_t n, struc
     return b;
 }
 
-/* Returns `b` or a replacement that has room for one more word, or NULL if out of memory. */
+/* Returns `b` or a replacement that has room for one more word. */
 static struct index_block *block_reserve(struct index_block *b, struct retire_batch *batch)
 {
     if (b == NULL)
@@ -161,10 +160,7 @@ static struct index_block *block_remove(struct index_block *b, _Atomic uint64_t 
     }
     if (b->cap < SHRINK_MIN || 8 * (uint64_t)b->n_live > b->cap)
         return b;
-    struct index_block *next = block_copy(b, b->n_live, batch);
-    if (next == NULL) /* Keep the large block if allocation fails. */
-        return b;
-    return next;
+    return block_copy(b, b->n_live, batch);
 }
 
 /* ── overflow blocks ── */
@@ -182,16 +178,12 @@ static void link_overflow(_Atomic uint64_t *word, const struct index_block *over
     atomic_store_explicit(word, word_of(key_of(load(word)), overflow, IS_OVERFLOW), memory_order_release);
 }
 
-/* Adds a member to the overflow block that `word` points to. The block may be replaced by a larger one. Returns 0 or
- * ERR_NOMEM. */
-static int overflow_add(_Atomic uint64_t *word, const struct member *m, struct retire_batch *batch)
+/* Adds a member to the overflow block that `word` points to. The block may be replaced by a larger one. */
+static void overflow_add(_Atomic uint64_t *word, const struct member *m, struct retire_batch *batch)
 {
     struct index_block *overflow = block_reserve(pointer_of(load(word)), batch);
-    if (overflow == NULL)
-        return ERR_NOMEM;
     block_insert(overflow, overflow_word(m));
     link_overflow(word, overflow);
-    return 0;
 }
 
 /* Replaces `old` by `next` in the overflow block that `word` points to, or removes it if `next` is NULL. Returns false
@@ -219,18 +211,15 @@ static bool overflow_replace(_Atomic uint64_t *word, const struct member *old, c
 }
 
 /* Moves the inline entries of one hash to a new overflow block. The first entry becomes the pointer to it. */
-static int overflow_create(struct index_block *b, _Atomic uint64_t *const matches[MEMBER_INDEX_INLINE_MAX])
+static void overflow_create(struct index_block *b, _Atomic uint64_t *const matches[MEMBER_INDEX_INLINE_MAX])
 {
     struct index_block *overflow = block_copy(NULL, MEMBER_INDEX_INLINE_MAX + 1, NULL);
-    if (overflow == NULL)
-        return ERR_NOMEM;
     for (int k = 0; k < MEMBER_INDEX_INLINE_MAX; k++)
         block_insert(overflow, overflow_word(pointer_of(load(matches[k]))));
     link_overflow(matches[0], overflow);
     for (int k = 1; k < MEMBER_INDEX_INLINE_MAX; k++)
         atomic_store_explicit(matches[k], TOMBSTONE, memory_order_release);
     b->n_live -= MEMBER_INDEX_INLINE_MAX - 1;
-    return 0;
 }
 
 /* ── public interface ── */
@@ -260,7 +249,7 @@ static uint32_t key_in_shard(uint32_t hash)
     return hash & ((1U << KEY_BITS) - 1);
 }
 
-int member_index_add(struct member_index *a, uint32_t hash, const struct member *m, struct retire_batch *batch)
+void member_index_add(struct member_index *a, uint32_t hash, const struct member *m, struct retire_batch *batch)
 {
     _Atomic(struct index_block *) *shard = &a->shards[hash >> KEY_BITS];
     struct index_block *b = atomic_load_explicit(shard, memory_order_relaxed);
@@ -269,22 +258,20 @@ int member_index_add(struct member_index *a, uint32_t hash, const struct member 
     size_t n = 0;
     struct index_cursor probe = probe_begin(b, key_in_shard(hash));
     for (_Atomic uint64_t *word = probe_next(&probe); word != NULL; word = probe_next(&probe)) {
-        if (is_overflow(load(word)))
-            return overflow_add(word, m, batch);
+        if (is_overflow(load(word))) {
+            overflow_add(word, m, batch);
+            return;
+        }
         matches[n++] = word;
     }
     if (n == MEMBER_INDEX_INLINE_MAX) {
-        int rc = overflow_create(b, matches);
-        if (rc != 0)
-            return rc;
-        return overflow_add(matches[0], m, batch);
+        overflow_create(b, matches);
+        overflow_add(matches[0], m, batch);
+        return;
     }
     b = block_reserve(b, batch);
-    if (b == NULL)
-        return ERR_NOMEM;
     atomic_store_explicit(shard, b, memory_order_release);
     block_insert(b, added);
-    return 0;
 }
 
 void member_index_replace(struct member_index *a, uint32_t hash, const struct member *old, const struct member *next,

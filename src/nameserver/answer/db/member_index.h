@@ -15,7 +15,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/err.h"
 #include "base/rcu_retire.h"
 
 #define MEMBER_INDEX_SHARDS     8192
@@ -32,9 +31,8 @@ struct member_index {
 void member_index_fini(struct member_index *a);
 /* Hashes a binary address, or two normalised labels in wire format, for the functions below. */
 uint32_t member_index_hash(const void *bytes, size_t len, uint64_t key);
-/* Adds an entry. Replaced blocks go to `batch`. On ERR_NOMEM the index is unchanged. */
-int member_index_add(struct member_index *a, uint32_t hash, const struct member *m,
-                     struct retire_batch *batch) MUST_CHECK;
+/* Adds an entry. Replaced blocks go to `batch`. */
+void member_index_add(struct member_index *a, uint32_t hash, const struct member *m, struct retire_batch *batch);
 /* Replaces the entry of `old` by `next`, which has the same `order`, so that readers always find one of them. Removes
  * the entry if `next` is NULL. Replaced blocks go to `batch`. */
 void member_index_replace(struct member_index *a, uint32_t hash, const struct member *old, const struct member *next,

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/xalloc.h"
 #include "nameserver/answer/db/spillover.h"
 #include "base/minmax.h"
 
@@ -193,20 +194,15 @@ static void fill_v4_table(struct regions *r)
     }
 }
 
-int regions_new(const struct regions_options *o, struct regions **out)
+struct regions *regions_new(const struct regions_options *o)
 {
     size_t n = o->n_resolvers;
     for (size_t i = 0; i < o->n; i++)
         n += o->regions[i].n_subnets;
     size_t n_ranges = 2 * n + 4; /* A start and an end for each subnet, and the first range of each of the four maps. */
     size_t size = sizeof(struct regions) + n_ranges * sizeof(struct region_range);
-    struct regions *r = calloc(1, size);
-    struct subnets s = {.items = malloc((n + 1) * sizeof(*s.items))}; /* The spare element avoids malloc(0). */
-    if (r == NULL || s.items == NULL) {
-        free(r);
-        free(s.items);
-        return ERR_NOMEM;
-    }
+    struct regions *r = xcalloc(1, size);
+    struct subnets s = {.items = xmalloc(n * sizeof(*s.items))};
     r->refs = 1;
     r->size = size;
     number_regions(o, r);
@@ -221,8 +217,7 @@ int regions_new(const struct regions_options *o, struct regions **out)
     }
     free(s.items);
     fill_v4_table(r);
-    *out = r;
-    return 0;
+    return r;
 }
 
 /* ── lookup ── */

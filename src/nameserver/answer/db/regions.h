@@ -8,7 +8,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/err.h"
 #include "base/rcu_retire.h"
 #include "platform/config/config.h"
 #include "dns/wire.h"
@@ -57,8 +56,8 @@ struct regions {
     struct region_range ranges[];
 };
 
-/* Builds the map as one allocation with one reference. Returns 0 or ERR_NOMEM. */
-int regions_new(const struct regions_options *o, struct regions **out) MUST_CHECK;
+/* Builds the map as one allocation with one reference. */
+struct regions *regions_new(const struct regions_options *o);
 /* Releases a reference, and retires the map with the last one. Accepts NULL. */
 void regions_unref(struct regions *r, struct retire_batch *batch);
 /* Returns the region of an address by longest prefix match, or 0 if no subnet matches or `len` is not 4 or 16. */

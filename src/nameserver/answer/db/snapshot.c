@@ -1,8 +1,8 @@
 /* The names of a snapshot form one tree per apex. Every published name and every name between it and its apex has a
  * node, so a name without a node does not exist (RFC 8020). A node lives while it is published or has children.
  *
- * Parents are created before their children and removed after them, so a reader never finds a name without its parent.
- * If an allocation fails, the parents created so far are removed again. */
+ * Parents are created before their children and removed after them, so a reader never finds a name without its
+ * parent. */
 #include "nameserver/answer/db/snapshot.h"
 
 #include <stdlib.h>
@@ -10,20 +10,18 @@
 
 #include "base/hash.h"
 #include "base/must.h"
+#include "base/xalloc.h"
 #include "dns/wire.h"
 
-int snapshot_new(size_t n_domains, size_t n_clusters, struct snapshot **out)
+struct snapshot *snapshot_new(size_t n_domains, size_t n_clusters)
 {
-    struct snapshot *snap = calloc(1, sizeof(*snap) + (n_domains + n_clusters) * sizeof(snap->domains[0]));
-    if (snap == NULL)
-        return ERR_NOMEM;
+    struct snapshot *snap = xcalloc(1, sizeof(*snap) + (n_domains + n_clusters) * sizeof(snap->domains[0]));
     table_init(&snap->table);
     table_init(&snap->supplements);
     snap->ttl_floor_s = 1;
     snap->n_domains = n_domains;
     snap->n_clusters = n_clusters;
-    *out = snap;
-    return 0;
+    return snap;
 }
 
 /* Returns the table hash of a name, which ignores case and the difference between '_' and '-'. */
@@ -57,7 +55,7 @@ struct answer_node *snapshot_get(const struct answer_db *db, const struct snapsh
     return table_get(&snap->table, name_hash(db, name), name, n_loose);
 }
 
-/* Removes the node, which may be NULL, and then its ancestors, as long as they are unpublished and childless. */
+/* Removes the node and then its ancestors, as long as they are unpublished and childless. */
 static void node_drop(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex, struct answer_node *n)
 {
     while (n != NULL && n->n_children == 0 && !n->is_published) {
@@ -85,64 +83,46 @@ static void node_set(struct answer_node *n, const struct node_state *state)
     atomic_store_explicit(&n->tmpl, state->tmpl, memory_order_release);
 }
 
-/* Creates a node and inserts it into the table. Returns NULL if out of memory. */
+/* Creates a node and inserts it into the table. */
 static struct answer_node *node_add(struct answer_db *db, struct table *table, uint64_t hash,
                                     const struct dns_name *name, uint8_t n_loose, const struct node_state *state)
 {
-    struct answer_node *n = malloc(sizeof(*n) + name->len);
-    if (n == NULL)
-        return NULL;
+    struct answer_node *n = xmalloc(sizeof(*n) + name->len);
     memset(n, 0, sizeof(*n));
     node_set(n, state);
     n->hash = hash;
     n->n_loose = n_loose;
     n->len = name->len;
     memcpy(n->name, name->wire, name->len);
-    if (table_insert(table, n, &db->batch) != 0) {
-        free(n);
-        return NULL;
-    }
+    table_insert(table, n, &db->batch);
     return n;
 }
 
 /* Finds the node of a name, or creates it with `state` after creating its missing ancestors as empty non-terminals. */
-static int node_ensure(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
-                       const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
-                       struct answer_node **out)
+static struct answer_node *node_ensure(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+                                       const struct dns_name *name, uint8_t n_loose, const struct node_state *state)
 {
     uint64_t hash = name_hash(db, name);
-    *out = table_get(&snap->table, hash, name, n_loose);
-    if (*out != NULL)
-        return 0;
-    struct answer_node *parent = NULL;
+    struct answer_node *n = table_get(&snap->table, hash, name, n_loose);
+    if (n != NULL)
+        return n;
     struct dns_name parent_name = *name;
     uint8_t parent_loose = n_loose;
     if (parent_of(apex, &parent_name, &parent_loose)) {
-        int rc = node_ensure(db, snap, apex, &parent_name, parent_loose, &(struct node_state){.tmpl = NULL}, &parent);
-        if (rc != 0)
-            return rc;
-    }
-    struct answer_node *n = node_add(db, &snap->table, hash, name, n_loose, state);
-    if (n == NULL) {
-        node_drop(db, snap, apex, parent);
-        return ERR_NOMEM;
-    }
-    if (parent != NULL)
+        struct answer_node *parent =
+            node_ensure(db, snap, apex, &parent_name, parent_loose, &(struct node_state){.tmpl = NULL});
         parent->n_children++;
-    *out = n;
-    return 0;
+    }
+    return node_add(db, &snap->table, hash, name, n_loose, state);
 }
 
-int snapshot_publish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
-                     const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
-                     struct answer_node **node)
+struct answer_node *snapshot_publish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+                                     const struct dns_name *name, uint8_t n_loose, const struct node_state *state)
 {
-    int rc = node_ensure(db, snap, apex, name, n_loose, state, node);
-    if (rc != 0)
-        return rc;
-    (*node)->is_published = true;
-    node_set(*node, state);
-    return 0;
+    struct answer_node *n = node_ensure(db, snap, apex, name, n_loose, state);
+    n->is_published = true;
+    node_set(n, state);
+    return n;
 }
 
 void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex, struct answer_node *n)
@@ -157,18 +137,13 @@ void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, const struc
 
 /* ── static names ── */
 
-int snapshot_add_supplement(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
-                            const struct dns_name *name, struct response_template *tmpl)
+void snapshot_add_supplement(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+                             const struct dns_name *name, struct response_template *tmpl)
 {
-    struct answer_node *owner;
-    int rc = node_ensure(db, snap, apex, name, 0, &(struct node_state){.tmpl = NULL}, &owner);
-    if (rc != 0)
-        return rc;
-    if (node_add(db, &snap->supplements, owner->hash, name, 0, &(struct node_state){.tmpl = tmpl}) == NULL)
-        return ERR_NOMEM;
+    struct answer_node *owner = node_ensure(db, snap, apex, name, 0, &(struct node_state){.tmpl = NULL});
+    node_add(db, &snap->supplements, owner->hash, name, 0, &(struct node_state){.tmpl = tmpl});
     owner->n_children++; /* Keeps the name when a host gives it up. */
     snap->has_supplements = true;
-    return 0;
 }
 
 const struct response_template *snapshot_get_supplement(const struct answer_db *db, const struct snapshot *snap,

@@ -139,18 +139,16 @@ struct node_state { /* See the same members of struct answer_node. */
     bool may_deny;
 };
 
-/* Allocates an empty snapshot, whose domains the caller fills in. Returns 0 or ERR_NOMEM. */
-int snapshot_new(size_t n_domains, size_t n_clusters, struct snapshot **out) MUST_CHECK;
-/* Publishes `name` under `apex` with `state`, creating its node and any empty non-terminals above it, and sets `*node`.
+/* Allocates an empty snapshot, whose domains the caller fills in. */
+struct snapshot *snapshot_new(size_t n_domains, size_t n_clusters);
+/* Publishes `name` under `apex` with `state`, creating its node and any empty non-terminals above it. Returns the node.
  * The first `n_loose` bytes of the name match '_' and '-' alike; it is 0 for a static name. The caller retires a
- * replaced template. On ERR_NOMEM nothing has changed. */
-int snapshot_publish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
-                     const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
-                     struct answer_node **node) MUST_CHECK;
-/* Adds the supplement of a static name to a snapshot that workers cannot see yet. After ERR_NOMEM, the caller still
- * owns the template, and must discard the snapshot. */
-int snapshot_add_supplement(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
-                            const struct dns_name *name, struct response_template *tmpl) MUST_CHECK;
+ * replaced template. */
+struct answer_node *snapshot_publish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+                                     const struct dns_name *name, uint8_t n_loose, const struct node_state *state);
+/* Adds the supplement of a static name to a snapshot that workers cannot see yet. The snapshot owns the template. */
+void snapshot_add_supplement(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+                             const struct dns_name *name, struct response_template *tmpl);
 /* Returns the records that supplement exactly this lower-case name, or NULL. */
 const struct response_template *snapshot_get_supplement(const struct answer_db *db, const struct snapshot *snap,
                                                         const struct dns_name *name);

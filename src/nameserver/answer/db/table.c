@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/must.h"
+#include "base/xalloc.h"
 
 #define SLOT_EMPTY     UINT64_C(0)
 #define SLOT_TOMBSTONE UINT64_C(1)
@@ -167,26 +168,23 @@ static bool slots_put(struct table_slots *s, struct answer_node *n)
     return was_empty;
 }
 
-/* Returns an empty slot array that is sized for `n_live` nodes, or NULL if out of memory. */
+/* Returns an empty slot array that is sized for `n_live` nodes. */
 static struct table_slots *slots_new(uint32_t n_live)
 {
     uint32_t cap = SLOTS_MIN;
     while (cap < 3 * (uint64_t)n_live) /* Leave the resized shard at most a third full. */
         cap *= 2;
-    struct table_slots *s = calloc(1, sizeof(*s) + cap * sizeof(s->slots[0]));
-    if (s != NULL)
-        s->mask = cap - 1;
+    struct table_slots *s = xcalloc(1, sizeof(*s) + cap * sizeof(s->slots[0]));
+    s->mask = cap - 1;
     return s;
 }
 
 /* Replaces the shard's slots by a copy without tombstones that has room for one more node. Retires the old slots to
- * `batch`. Returns 0 or ERR_NOMEM. */
-static int shard_grow(struct table_shard *shard, struct retire_batch *batch)
+ * `batch`. */
+static void shard_grow(struct table_shard *shard, struct retire_batch *batch)
 {
     struct table_slots *old = atomic_load_explicit(&shard->slots, memory_order_relaxed);
     struct table_slots *s = slots_new(shard->n_live + 1);
-    if (s == NULL)
-        return ERR_NOMEM;
     for (uint32_t i = 0; old != NULL && i <= old->mask; i++) {
         uint64_t slot = atomic_load_explicit(&old->slots[i], memory_order_relaxed);
         uint32_t ahead = (i + GROW_AHEAD) & old->mask;
@@ -198,37 +196,30 @@ static int shard_grow(struct table_shard *shard, struct retire_batch *batch)
     atomic_store_explicit(&shard->slots, s, memory_order_release);
     if (old != NULL)
         retire(batch, &old->retired);
-    return 0;
 }
 
-int table_reserve(struct table *t, const struct table *like)
+void table_reserve(struct table *t, const struct table *like)
 {
     for (size_t k = 0; k < TABLE_SHARDS; k++) {
         must(atomic_load_explicit(&t->shards[k].slots, memory_order_relaxed) == NULL);
         struct table_slots *s = slots_new(like->shards[k].n_live);
-        if (s == NULL)
-            return ERR_NOMEM;
         atomic_store_explicit(&t->shards[k].slots, s, memory_order_release);
     }
-    return 0;
 }
 
-int table_insert(struct table *t, struct answer_node *n, struct retire_batch *batch)
+void table_insert(struct table *t, struct answer_node *n, struct retire_batch *batch)
 {
     struct table_shard *shard = &t->shards[n->hash >> SHARD_SHIFT];
     struct table_slots *s = atomic_load_explicit(&shard->slots, memory_order_relaxed);
     bool has_room = s != NULL && 10 * ((uint64_t)shard->n_used + 1) <= 6 * ((uint64_t)s->mask + 1); /* 60% full. */
     if (!has_room) {
-        int rc = shard_grow(shard, batch);
-        if (rc != 0)
-            return rc;
+        shard_grow(shard, batch);
         s = atomic_load_explicit(&shard->slots, memory_order_relaxed);
     }
     bool was_empty = slots_put(s, n);
     if (was_empty)
         shard->n_used++;
     shard->n_live++;
-    return 0;
 }
 
 void table_remove(struct table *t, struct answer_node *n)

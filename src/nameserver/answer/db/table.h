@@ -17,7 +17,6 @@
 
 #include "nameserver/answer/db/members.h"
 #include "nameserver/answer/db/template.h"
-#include "base/err.h"
 #include "base/rcu_retire.h"
 #include "dns/name.h"
 
@@ -104,10 +103,10 @@ const struct answer_node *table_find(const struct table *t, uint64_t hash, const
 
 /* Returns the node with exactly this name and n_loose, or NULL. Control thread only. */
 struct answer_node *table_get(const struct table *t, uint64_t hash, const struct dns_name *name, uint8_t n_loose);
-/* Sizes an empty table for as many names as `like` has. On ERR_NOMEM some shards may already be allocated. */
-int table_reserve(struct table *t, const struct table *like) MUST_CHECK;
-/* Inserts a node. If a shard grows, its old slots go to `batch`. On ERR_NOMEM the table is unchanged. */
-int table_insert(struct table *t, struct answer_node *n, struct retire_batch *batch) MUST_CHECK;
+/* Sizes an empty table for as many names as `like` has. */
+void table_reserve(struct table *t, const struct table *like);
+/* Inserts a node. If a shard grows, its old slots go to `batch`. */
+void table_insert(struct table *t, struct answer_node *n, struct retire_batch *batch);
 /* Removes a node, which must be in the table. The caller retires the node. */
 void table_remove(struct table *t, struct answer_node *n);
 /* Calls `each` for every node with this hash. Workers may call this. */

@@ -1,12 +1,11 @@
 /* Builds a template in two passes. The first plans the groups and their schedules and computes the size; the second
- * fills a single allocation. A template of 5,000 records takes a few hundred kilobytes, so all work is linear.
- *
- * If an allocation fails, nothing is leaked and the caller keeps serving the old template. */
+ * fills a single allocation. A template of 5,000 records takes a few hundred kilobytes, so all work is linear. */
 #include "nameserver/answer/db/template.h"
 
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/xalloc.h"
 #include "nameserver/answer/db/wrr.h"
 #include "base/minmax.h"
 #include "base/must.h"
@@ -32,7 +31,7 @@ struct template_plan {
     const struct template_source *source;
     struct group_plan *groups;
     size_t n_groups;
-    struct set_plan sets[TEMPLATE_SETS_MAX];
+    struct set_plan sets[ZONE_TYPES_MAX];
     size_t n_sets;
 };
 
@@ -56,8 +55,8 @@ static uint32_t offset_in(const struct template_layout *layout, const void *at)
 }
 
 /* Plans a group of `n` records of the source, from index `first`. `weights` is scratch space for `n` values. Appends it
- * to p->groups with its weighted rotation schedule. Returns 0 or ERR_NOMEM. */
-static int plan_group(struct template_plan *p, size_t first, size_t n, bool is_fixed, uint32_t *weights)
+ * to p->groups with its weighted rotation schedule. */
+static void plan_group(struct template_plan *p, size_t first, size_t n, bool is_fixed, uint32_t *weights)
 {
     struct group_plan *g = &p->groups[p->n_groups];
     *g = (struct group_plan){.first = first, .n = n};
@@ -68,11 +67,8 @@ static int plan_group(struct template_plan *p, size_t first, size_t n, bool is_f
         g->has_extra_at |= rr->extra_len != p->source->rrs[first].extra_len;
         weights[i] = is_fixed ? 1 : rr->weight; /* Equal weights avoid a schedule, which a fixed order ignores. */
     }
-    int rc = wrr_init(&g->schedule, weights, (uint32_t)n);
-    if (rc != 0)
-        return rc;
+    wrr_init(&g->schedule, weights, (uint32_t)n);
     p->n_groups++;
-    return 0;
 }
 
 /* Returns the length in bytes that all records have, or 0 if they differ or it does not fit in 16 bits. */
@@ -88,7 +84,7 @@ static size_t common_length(const struct template_rr *rrs, size_t n)
 }
 
 /* Plans an RRset, with one group for each run of records of equal priority. */
-static int plan_set(struct template_plan *p, const struct template_set_source *source, uint32_t *weights)
+static void plan_set(struct template_plan *p, const struct template_set_source *source, uint32_t *weights)
 {
     const struct template_rr *rrs = p->source->rrs + source->first;
     size_t n = MIN(source->n, WRR_MEMBERS);
@@ -98,27 +94,21 @@ static int plan_set(struct template_plan *p, const struct template_set_source *s
         size_t end = i + 1;
         while (end < n && rrs[end].priority == rrs[i].priority)
             end++;
-        int rc = plan_group(p, source->first + i, end - i, source->order == ORDER_FIXED, weights);
-        if (rc != 0)
-            return rc;
+        plan_group(p, source->first + i, end - i, source->order == ORDER_FIXED, weights);
         set->n_groups++;
         i = end;
     }
-    return 0;
 }
 
-/* Plans each RRset of the source that is not empty. `weights` is scratch space. Returns 0 or ERR_NOMEM. */
-static int plan_sets(struct template_plan *p, uint32_t *weights)
+/* Plans each RRset of the source that is not empty. `weights` is scratch space. */
+static void plan_sets(struct template_plan *p, uint32_t *weights)
 {
     for (size_t i = 0; i < p->source->n_sets; i++) {
         const struct template_set_source *set = &p->source->sets[i];
         if (set->n == 0)
             continue;
-        int rc = plan_set(p, set, weights);
-        if (rc != 0)
-            return rc;
+        plan_set(p, set, weights);
     }
-    return 0;
 }
 
 /* Returns the length of a table with the offsets of `n` records that are stored twice, and of their end. */
@@ -334,18 +324,15 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
     }
 }
 
-/* Allocates `*block` of `*size` bytes, which the caller frees, and writes the planned template `offset` bytes into it.
- * Returns ERR_NOMEM if out of memory or the template would exceed 4 GiB. */
-static int template_fill(const struct template_plan *p, size_t offset, void **block, size_t *size)
+/* Returns a block of `*size` bytes, which the caller frees, with the planned template `offset` bytes into it. */
+static void *template_fill(const struct template_plan *p, size_t offset, size_t *size)
 {
     const struct template_offsets at = plan_offsets(p);
-    if (at.end > UINT32_MAX)
-        return ERR_NOMEM;
+    /* A static RRset fits in a DNS message. A registered name has one, of at most WRR_MEMBERS records of some 3 kB. */
+    must(at.end <= UINT32_MAX);
     *size = offset + at.end;
-    *block = malloc(*size);
-    if (*block == NULL)
-        return ERR_NOMEM;
-    uint8_t *base = (uint8_t *)*block + offset;
+    uint8_t *block = xmalloc(*size);
+    uint8_t *base = block + offset;
     struct response_template *t = (void *)base;
     struct template_layout layout = {
         .base = base,
@@ -367,42 +354,28 @@ static int template_fill(const struct template_plan *p, size_t offset, void **bl
     for (size_t i = 0; i < p->n_sets; i++)
         fill_set(&t->sets[i], p, &p->sets[i], &layout);
     must(layout.bytes == base + at.end);
-    return 0;
+    return block;
 }
 
-int template_new_in(const struct template_source *s, size_t offset, void **block, size_t *size)
+void *template_new_in(const struct template_source *s, size_t offset, size_t *size)
 {
-    if (s->failed)
-        return ERR_NOMEM;
     struct template_plan p; /* Not zeroed, because `sets` is large. */
     p.source = s;
     p.n_groups = 0;
     p.n_sets = 0;
-    /* Each record may start a group, and a spare element avoids malloc(0). The scratch space for the weights follows in
-     * the same allocation. */
-    p.groups = malloc((s->n_rrs + 1) * (sizeof(*p.groups) + sizeof(uint32_t)));
-    if (p.groups == NULL)
-        return ERR_NOMEM;
-    uint32_t *weights = (uint32_t *)(p.groups + s->n_rrs + 1);
-    int rc = plan_sets(&p, weights);
-    if (rc == 0)
-        rc = template_fill(&p, offset, block, size);
+    /* Each record may start a group. The scratch space for the weights follows in the same allocation. */
+    p.groups = xmalloc(s->n_rrs * (sizeof(*p.groups) + sizeof(uint32_t)));
+    uint32_t *weights = (uint32_t *)(p.groups + s->n_rrs);
+    plan_sets(&p, weights);
+    void *block = template_fill(&p, offset, size);
     for (size_t i = 0; i < p.n_groups; i++)
         wrr_fini(&p.groups[i].schedule);
     free(p.groups);
-    return rc;
+    return block;
 }
 
-int template_new(const struct template_source *s, struct response_template **out)
+struct response_template *template_new(const struct template_source *s)
 {
-    void *block = NULL;
     size_t size;
-    int rc = template_new_in(s, 0, &block, &size);
-    *out = block;
-    return rc;
-}
-
-void template_free(struct response_template *t)
-{
-    free(t);
+    return template_new_in(s, 0, &size);
 }

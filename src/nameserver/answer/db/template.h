@@ -21,8 +21,8 @@
 #include <stdint.h>
 
 #include "base/buf.h"
-#include "base/err.h"
 #include "base/rcu_retire.h"
+#include "dns/zone.h"
 #include "model/registry/registry.h"
 
 #define TEMPLATE_OWNER 0xC00C /* Compression pointer to the QNAME at offset 12. */
@@ -147,18 +147,15 @@ struct template_set_source {
     size_t balance, balance_len; /* The slice of template_source.bytes for template_set.balance; may be empty. */
 };
 
-#define TEMPLATE_SETS_MAX 64 /* Maximum number of record types per name. */
-
 /* Reusable input for template_new. The template keeps no pointers into it. */
 struct template_source {
     struct buf bytes;
     struct template_rr *rrs; /* Owned array of the records of all RRsets. */
     size_t n_rrs, rrs_cap;
-    struct template_set_source sets[TEMPLATE_SETS_MAX];
+    struct template_set_source sets[ZONE_TYPES_MAX];
     size_t n_sets;
     uint64_t expiry_ms;
     bool is_nxdomain, is_failing_over, has_records; /* Copied to the same members of struct response_template. */
-    bool failed;                                    /* Sticky error: out of memory, or too many RRsets. */
     uint8_t ede[96];
     uint8_t ede_len;
 };
@@ -167,10 +164,9 @@ struct template_source {
 void template_source_init(struct template_source *s);
 /* Frees the source's memory, but not the struct itself. */
 void template_source_fini(struct template_source *s);
-/* Empties the source and clears its error, but keeps the allocated memory. */
+/* Empties the source, but keeps the allocated memory. */
 void template_source_reset(struct template_source *s);
-/* Starts an RRset, in fixed order, for the records added next. Returns NULL if the source has already failed, or if
- * there are too many RRsets, which sets s->failed. */
+/* Starts an RRset, in fixed order, for the records added next. A source holds at most ZONE_TYPES_MAX. */
 struct template_set_source *template_source_begin_set(struct template_source *s, uint16_t type, uint32_t ttl_s);
 /* Makes the records expire no later than `expiry_ms`. */
 static inline void template_source_limit_expiry(struct template_source *s, uint64_t expiry_ms)
@@ -180,13 +176,12 @@ static inline void template_source_limit_expiry(struct template_source *s, uint6
 }
 /* Writes the first EDE_FIXED bytes of an EDE option (RFC 8914 section 2) whose text has `text_len` bytes. */
 void template_put_ede_head(uint8_t *at, uint16_t info_code, size_t text_len);
-/* Makes room for `n` more records and `len` more bytes, for a caller that fills them in directly. Returns false if the
- * source has already failed, or if memory runs out, which sets s->failed. */
-bool template_source_reserve(struct template_source *s, size_t n, size_t len) MUST_CHECK;
-/* Starts a record in the current RRset, or returns NULL on failure. The caller appends the RDATA to s->bytes and then
- * calls template_source_end_rr. */
+/* Makes room for `n` more records and `len` more bytes, for a caller that fills them in directly. */
+void template_source_reserve(struct template_source *s, size_t n, size_t len);
+/* Starts a record in the current RRset. The caller appends the RDATA to s->bytes and then calls
+ * template_source_end_rr. */
 struct template_rr *template_source_begin_rr(struct template_source *s);
-/* Completes a record by setting its RDATA length. Does nothing if `rr` is NULL or the source has failed. */
+/* Completes a record by setting its RDATA length. */
 void template_source_end_rr(struct template_source *s, struct template_rr *rr);
 /* Adds an additional record for `rr`. Add all of them consecutively, after template_source_end_rr. */
 void template_source_add_extra(struct template_source *s, struct template_rr *rr, uint16_t type, uint32_t ttl_s,
@@ -197,11 +192,9 @@ void template_source_add_extra(struct template_source *s, struct template_rr *rr
 void template_source_balance(struct template_source *s, struct template_set_source *set, bool is_v4_only,
                              const char *ede_text);
 
-/* Builds a template, omitting empty RRsets. Returns ERR_NOMEM if out of memory, s->failed is set or the size would
- * exceed 4 GiB. */
-int template_new(const struct template_source *s, struct response_template **out) MUST_CHECK;
-/* Like template_new, but places the template `offset` bytes into a block of `*size` bytes, which the caller frees. */
-int template_new_in(const struct template_source *s, size_t offset, void **block, size_t *size) MUST_CHECK;
-void template_free(struct response_template *t); /* Frees a template that was never published. Accepts NULL. */
+/* Builds a template, omitting empty RRsets. The caller frees or retires it. */
+struct response_template *template_new(const struct template_source *s);
+/* Like template_new, but returns a block of `*size` bytes that has the template `offset` bytes into it. */
+void *template_new_in(const struct template_source *s, size_t offset, size_t *size);
 
 #endif

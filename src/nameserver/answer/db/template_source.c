@@ -1,11 +1,11 @@
 /* Collects the input for a template. Records refer to one byte buffer by offset, so both can be reallocated. Each
- * thread reuses one source for all names, so it soon stops allocating. Errors are sticky and are reported by
- * template_new. */
+ * thread reuses one source for all names, so it soon stops allocating. */
 #include "nameserver/answer/db/template.h"
 
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/xalloc.h"
 #include "nameserver/answer/db/balance.h"
 #include "nameserver/answer/db/wrr.h"
 #include "base/minmax.h"
@@ -36,40 +36,25 @@ void template_source_reset(struct template_source *s)
     s->is_nxdomain = false;
     s->is_failing_over = false;
     s->has_records = false;
-    s->failed = false;
     s->ede_len = 0;
 }
 
 struct template_set_source *template_source_begin_set(struct template_source *s, uint16_t type, uint32_t ttl_s)
 {
-    if (s->n_sets == TEMPLATE_SETS_MAX)
-        s->failed = true;
-    if (s->failed)
-        return NULL;
+    must(s->n_sets < ZONE_TYPES_MAX);
     struct template_set_source *set = &s->sets[s->n_sets++];
     *set = (struct template_set_source){.type = type, .order = ORDER_FIXED, .ttl_s = ttl_s, .first = s->n_rrs};
     return set;
 }
 
-/* Enlarges s->rrs so that at least `n_more` further records fit. Returns false if out of memory. */
-static bool grow_records(struct template_source *s, size_t n_more)
+void template_source_reserve(struct template_source *s, size_t n, size_t len)
 {
-    size_t cap = 2 * s->n_rrs + n_more + RRS_SPARE;
-    struct template_rr *rrs = realloc(s->rrs, cap * sizeof(*rrs));
-    if (rrs == NULL)
-        return false;
-    s->rrs = rrs;
-    s->rrs_cap = cap;
-    return true;
-}
-
-bool template_source_reserve(struct template_source *s, size_t n, size_t len)
-{
-    if (!s->failed && s->n_rrs + n > s->rrs_cap)
-        s->failed = !grow_records(s, n);
-    if (!s->failed && len > 0)
-        s->failed = buf_reserve(&s->bytes, len) == NULL;
-    return !s->failed;
+    if (s->n_rrs + n > s->rrs_cap) {
+        s->rrs_cap = 2 * s->n_rrs + n + RRS_SPARE;
+        s->rrs = xreallocarray(s->rrs, s->rrs_cap, sizeof(*s->rrs));
+    }
+    if (len > 0)
+        buf_reserve(&s->bytes, len);
 }
 
 void template_put_ede_head(uint8_t *at, uint16_t info_code, size_t text_len)
@@ -81,9 +66,8 @@ void template_put_ede_head(uint8_t *at, uint16_t info_code, size_t text_len)
 
 struct template_rr *template_source_begin_rr(struct template_source *s)
 {
-    must(s->failed || s->n_sets > 0);
-    if (!template_source_reserve(s, 1, 0))
-        return NULL;
+    must(s->n_sets > 0);
+    template_source_reserve(s, 1, 0);
     struct template_rr *rr = &s->rrs[s->n_rrs++];
     *rr = (struct template_rr){.rdata = s->bytes.len, .weight = 1};
     s->sets[s->n_sets - 1].n++;
@@ -92,10 +76,6 @@ struct template_rr *template_source_begin_rr(struct template_source *s)
 
 void template_source_end_rr(struct template_source *s, struct template_rr *rr)
 {
-    if (s->bytes.failed)
-        s->failed = true;
-    if (rr == NULL || s->failed)
-        return;
     must(s->bytes.len - rr->rdata <= UINT16_MAX);
     rr->rdata_len = (uint16_t)(s->bytes.len - rr->rdata);
 }
@@ -103,8 +83,6 @@ void template_source_end_rr(struct template_source *s, struct template_rr *rr)
 void template_source_add_extra(struct template_source *s, struct template_rr *rr, uint16_t type, uint32_t ttl_s,
                                const void *rdata, uint16_t len)
 {
-    if (rr == NULL || s->failed)
-        return;
     if (rr->extra_len == 0)
         rr->extra = s->bytes.len;
     uint8_t head[RR_FIXED];
@@ -116,7 +94,6 @@ void template_source_add_extra(struct template_source *s, struct template_rr *rr
     buf_append(&s->bytes, head, sizeof(head));
     buf_append(&s->bytes, rdata, len);
     rr->extra_len = (uint32_t)(s->bytes.len - rr->extra);
-    s->failed = s->bytes.failed;
 }
 
 /* Sorts n address records into member order and appends their balance_set to s->bytes. */
@@ -125,8 +102,7 @@ static void append_balance_set(struct template_source *s, struct template_rr *rr
     /* The set is built in place, with the inputs behind it. Addresses keep the bytes aligned to four. */
     size_t size = balance_set_size(n);
     size_t align = _Alignof(struct balance_input);
-    if (!template_source_reserve(s, 0, size + align + n * sizeof(struct balance_input)))
-        return;
+    template_source_reserve(s, 0, size + align + n * sizeof(struct balance_input));
     struct balance_set *b = (void *)(s->bytes.data + s->bytes.len);
     size_t inputs_at = (s->bytes.len + size + align) / align * align;
     struct balance_input *inputs = (void *)(s->bytes.data + inputs_at);
@@ -146,7 +122,7 @@ static void append_balance_set(struct template_source *s, struct template_rr *rr
 void template_source_balance(struct template_source *s, struct template_set_source *set, bool is_v4_only,
                              const char *ede_text)
 {
-    if (s->failed || set->n < 2)
+    if (set->n < 2)
         return;
     struct template_rr *rrs = s->rrs + set->first;
     uint32_t n = (uint32_t)MIN(set->n, WRR_MEMBERS);
@@ -163,5 +139,4 @@ void template_source_balance(struct template_source *s, struct template_set_sour
     buf_append(&s->bytes, head, sizeof(head));
     buf_append(&s->bytes, ede_text, text_len);
     set->balance_len = s->bytes.len - set->balance;
-    s->failed |= s->bytes.failed;
 }

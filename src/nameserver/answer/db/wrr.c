@@ -10,6 +10,7 @@
 
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/xalloc.h"
 
 #define SLOTS_PER_MEMBER 4 /* The mean, if there are too many members for WRR_SLOTS. */
 
@@ -142,33 +143,22 @@ static bool weights_are_equal(const uint32_t *weights, uint32_t n)
     return true;
 }
 
-int wrr_init(struct wrr_schedule *s, const uint32_t *weights, uint32_t n)
+void wrr_init(struct wrr_schedule *s, const uint32_t *weights, uint32_t n)
 {
     must(n >= 1 && n <= WRR_MEMBERS);
     *s = (struct wrr_schedule){0};
     if (weights_are_equal(weights, n))
-        return 0;
-    int rc = ERR_NOMEM;
-    uint32_t *heads = NULL;
-    uint32_t *counts = calloc(n, sizeof(*counts));
-    uint64_t *scratch = malloc(n * sizeof(*scratch));
-    if (counts == NULL || scratch == NULL)
-        goto out;
+        return;
+    uint32_t *counts = xcalloc(n, sizeof(*counts));
+    uint64_t *scratch = xmalloc(n * sizeof(*scratch));
     uint32_t total = wrr_counts(weights, n, counts, scratch);
-    heads = calloc((size_t)total + 1, sizeof(*heads));
-    s->slots = malloc(total * sizeof(*s->slots));
-    if (heads == NULL || s->slots == NULL)
-        goto out;
+    uint32_t *heads = xcalloc((size_t)total + 1, sizeof(*heads));
+    s->slots = xmalloc(total * sizeof(*s->slots));
     wrr_spread(counts, n, total, s->slots, heads);
     s->n = total;
-    rc = 0;
-out:
-    if (rc != 0)
-        wrr_fini(s);
     free(heads);
     free(scratch);
     free(counts);
-    return rc;
 }
 
 void wrr_fini(struct wrr_schedule *s)

@@ -8,8 +8,6 @@
 
 #include <stdint.h>
 
-#include "base/err.h"
-
 #define WRR_SLOTS   4096
 #define WRR_MEMBERS 65535 /* Limited by the 16-bit member indexes in the slots. */
 
@@ -19,8 +17,8 @@ struct wrr_schedule {
 };
 
 /* Builds the weighted round-robin schedule for 1 to WRR_MEMBERS weights, each at least 1. Equal weights need no
- * schedule, so s->n is then 0. Returns 0 or ERR_NOMEM. */
-int wrr_init(struct wrr_schedule *s, const uint32_t *weights, uint32_t n) MUST_CHECK;
+ * schedule, so s->n is then 0. */
+void wrr_init(struct wrr_schedule *s, const uint32_t *weights, uint32_t n);
 /* Frees the slots and leaves the schedule empty. */
 void wrr_fini(struct wrr_schedule *s);
 /* Returns the greatest common divisor; gcd(n, 0) is n. */

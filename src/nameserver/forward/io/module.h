@@ -60,10 +60,9 @@ struct forwarding {
 };
 
 extern const struct module forward_module;
-/* Computes the forwarding options, configures the resolver, and starts to watch the upstreams and their sources.
- * Returns 0 or ERR_NOMEM. */
-int forward_module_start(struct forwarding *f, const struct forward_module_deps *deps,
-                         const struct module_settings *settings, struct err *e) MUST_CHECK;
+/* Computes the forwarding options, configures the resolver, and starts to watch the upstreams and their sources. */
+void forward_module_start(struct forwarding *f, const struct forward_module_deps *deps,
+                          const struct module_settings *settings);
 /* Includes a worker's forwarder in the metrics and in the health of the upstreams. Call it once for each worker. */
 void forwarding_add_worker(struct forwarding *f, const struct forward *forwarder);
 

@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 #include "base/io/timer.h"
+#include "base/xalloc.h"
 #include "nameserver/answer/db/snapshot.h"
 #include "base/hash.h"
 #include "base/io/clock.h"
@@ -159,8 +160,8 @@ static enum stream_status read_prefix(struct upstream_socket *slot)
     size_t len = wire_get16(stream->head);
     if (len == 0)
         return STREAM_FAILED;
-    stream->in = malloc(len);
-    return stream->in != NULL ? STREAM_PENDING : STREAM_FAILED;
+    stream->in = xmalloc(len);
+    return STREAM_PENDING;
 }
 
 /* Reads more of the response that follows the length prefix. Returns STREAM_COMPLETE once all has arrived. */
@@ -219,11 +220,7 @@ static bool on_open(void *arg, uint32_t sock, const struct forward_server *to, b
     if (fd < 0)
         return false;
     if (is_tcp) {
-        slot->stream = calloc(1, sizeof(*slot->stream));
-        if (slot->stream == NULL) {
-            close(fd);
-            return false;
-        }
+        slot->stream = xcalloc(1, sizeof(*slot->stream));
         ev_io_init(&slot->io, on_stream, fd, EV_WRITE);
     } else {
         ev_io_init(&slot->io, on_datagram, fd, EV_READ);
@@ -416,12 +413,10 @@ void forwarder_client_cancel(struct forwarder *f, struct forwarder_client *c)
 
 /* ── lifecycle ── */
 
-int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, struct query_ring *log, uint32_t outstanding,
-                  uint64_t key, struct forwarder **out)
+struct forwarder *forwarder_new(struct ev_loop *loop, struct answer_reader *reader, struct query_ring *log,
+                                uint32_t outstanding, uint64_t key)
 {
-    struct forwarder *f = calloc(1, sizeof(*f));
-    if (f == NULL)
-        return ERR_NOMEM;
+    struct forwarder *f = xcalloc(1, sizeof(*f));
     const struct forward_callbacks callbacks = {.arg = f,
                                                 .open = on_open,
                                                 .close = on_close,
@@ -442,16 +437,9 @@ int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, struct que
         f->sockets[i].forwarder = f;
         f->sockets[i].io.fd = -1;
     }
-    f->waiters = calloc(outstanding, sizeof(*f->waiters));
-    int rc = ERR_NOMEM;
-    if (f->waiters != NULL)
-        rc = forward_new(&callbacks, outstanding, clock_mono_ms(), &f->state);
-    if (rc != 0) {
-        forwarder_free(f);
-        return rc;
-    }
-    *out = f;
-    return 0;
+    f->waiters = xcalloc(outstanding, sizeof(*f->waiters));
+    f->state = forward_new(&callbacks, outstanding, clock_mono_ms());
+    return f;
 }
 
 void forwarder_free(struct forwarder *f)

@@ -23,9 +23,9 @@ struct forwarder_client {
 };
 
 /* Creates a forwarder for up to `outstanding` waiting queries. `key` seeds the client address hash. `reader` and `log`
- * must belong to the loop's thread. Returns 0 or ERR_NOMEM. */
-int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, struct query_ring *log, uint32_t outstanding,
-                  uint64_t key, struct forwarder **out) MUST_CHECK;
+ * must belong to the loop's thread. */
+struct forwarder *forwarder_new(struct ev_loop *loop, struct answer_reader *reader, struct query_ring *log,
+                                uint32_t outstanding, uint64_t key);
 void forwarder_free(struct forwarder *f); /* No TCP client may still be waiting. Accepts NULL. */
 /* Applies new options; see forward_configure. */
 void forwarder_configure(struct forwarder *f, const struct forward_options *o);

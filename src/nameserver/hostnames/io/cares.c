@@ -5,8 +5,7 @@
  *
  * c-ares may call back from any of its functions, including the one that starts a query, and must not be re-entered.
  * Callbacks therefore only record results, which are delivered after c-ares returns. When the upstreams change, the
- * channels are replaced and unfinished lookups are restarted. If a watcher cannot be allocated, the lookup times
- * out. */
+ * channels are replaced and unfinished lookups are restarted. */
 #include "config.h" /* _GNU_SOURCE */
 #include "nameserver/hostnames/io/cares.h"
 
@@ -21,6 +20,7 @@
 #include "base/io/timer.h"
 #include "base/log.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "nameserver/hostnames/response.h"
 
 #define TIMEOUT_MS  2000 /* Timeout of the first attempt; c-ares doubles it for a retry. */
@@ -105,16 +105,14 @@ static void on_response(void *arg, int status, int timeouts, unsigned char *pack
 
 static void on_io(struct ev_loop *loop, ev_io *io, int events);
 
-/* Finds or creates the watcher of a socket. Returns NULL if out of memory. */
+/* Finds or creates the watcher of a socket. */
 static struct cares_socket *socket_get(struct channel *c, int fd)
 {
     struct resolver *r = c->resolver;
     LIST_FOR_EACH (struct cares_socket, watched, &r->sockets, link)
         if (watched->io.fd == fd)
             return watched;
-    struct cares_socket *w = malloc(sizeof(*w));
-    if (w == NULL)
-        return NULL;
+    struct cares_socket *w = xmalloc(sizeof(*w));
     w->channel = c;
     ev_io_init(&w->io, on_io, fd, 0);
     list_push(&r->sockets, &w->link);
@@ -127,8 +125,6 @@ static void on_socket_state(void *arg, ares_socket_t fd, int wants_read, int wan
 {
     struct channel *c = arg;
     struct cares_socket *w = socket_get(c, fd);
-    if (w == NULL)
-        return;
     ev_io_stop(c->resolver->loop, &w->io);
     if (!wants_read && !wants_write) {
         list_remove(&w->link);
@@ -361,14 +357,10 @@ static bool may_ask(const struct lookup *lookup, const char *name)
 }
 
 /* Sends the A and AAAA queries for a host. Completes the lookup without them if the hosts file lists the name or no
- * upstream is available; deliver_results reports it later. Requeues the host if out of memory. */
+ * upstream is available; deliver_results reports it later. */
 static void start_lookup(struct resolver *r, struct host *host)
 {
-    struct lookup *lookup = calloc(1, sizeof(*lookup));
-    if (lookup == NULL) {
-        host_cache_requeue(r->hosts, host);
-        return;
-    }
+    struct lookup *lookup = xcalloc(1, sizeof(*lookup));
     lookup->resolver = r;
     lookup->host = host;
     lookup->n_pending = 2;
@@ -459,13 +451,9 @@ static void on_prepare(struct ev_loop *loop, ev_prepare *prepare, int events)
 
 int resolver_new(struct ev_loop *loop, struct host_cache *hosts, struct resolver **out)
 {
-    struct resolver *r = calloc(1, sizeof(*r));
-    if (r == NULL)
+    if (ares_library_init(ARES_LIB_INIT_ALL) != ARES_SUCCESS)
         return ERR_NOMEM;
-    if (ares_library_init(ARES_LIB_INIT_ALL) != ARES_SUCCESS) {
-        free(r);
-        return ERR_NOMEM;
-    }
+    struct resolver *r = xcalloc(1, sizeof(*r));
     r->loop = loop;
     r->hosts = hosts;
     for (size_t i = 0; i < FORWARD_ROUTES_MAX; i++)

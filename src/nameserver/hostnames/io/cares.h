@@ -14,7 +14,8 @@
 
 struct resolver;
 
-/* Creates a resolver, which sends no query before resolver_configure. `hosts` must outlive it. May return ERR_NOMEM. */
+/* Creates a resolver, which sends no query before resolver_configure. `hosts` must outlive it. Returns 0, or
+ * ERR_NOMEM if c-ares cannot be initialized. */
 int resolver_new(struct ev_loop *loop, struct host_cache *hosts, struct resolver **out) MUST_CHECK;
 /* Frees the resolver and cancels pending lookups without notifying their subscribers. Accepts NULL. */
 void resolver_free(struct resolver *r);

@@ -123,14 +123,13 @@ static void on_spillover(void *self, const struct service *service, size_t regio
 
 /* ── module ── */
 
-int regions_module_start(struct region_log *s, const struct regions_module_deps *deps,
-                         const struct module_settings *settings, struct err *e)
+void regions_module_start(struct region_log *s, const struct regions_module_deps *deps,
+                          const struct module_settings *settings)
 {
     s->deps = *deps;
     s->config = settings->config;
     check_all(s);
     publish_on_spillover(deps->publisher, on_spillover, s);
-    return 0;
 }
 
 /* Returns true if both configurations list the same region names in the same order. */

@@ -13,8 +13,8 @@ struct regions_module_deps {
 };
 
 extern const struct module regions_module;
-/* Warns about unknown regions of the registered instances, and subscribes to spillover reports. Always returns 0. */
-int regions_module_start(struct region_log *s, const struct regions_module_deps *deps,
-                         const struct module_settings *settings, struct err *e) MUST_CHECK;
+/* Warns about unknown regions of the registered instances, and subscribes to spillover reports. */
+void regions_module_start(struct region_log *s, const struct regions_module_deps *deps,
+                          const struct module_settings *settings);
 
 #endif

@@ -9,24 +9,13 @@
 
 #include "base/array.h"
 #include "base/log.h"
-
-static int no_memory(struct err *e)
-{
-    return err_set_code(e, ERR_NOMEM);
-}
+#include "base/xalloc.h"
 
 /* Adds a copy of a name, which is relative to its domain, to those that services cannot have. */
-static int reserve(struct zones *n, const char *name)
+static void reserve(struct zones *n, const char *name)
 {
-    char **grown = array_reserve(n->reserved, sizeof(*grown), n->n_reserved, &n->cap_reserved, 16);
-    if (grown == NULL)
-        return ERR_NOMEM;
-    n->reserved = grown;
-    char *copy = strdup(name);
-    if (copy == NULL)
-        return ERR_NOMEM;
-    n->reserved[n->n_reserved++] = copy;
-    return 0;
+    n->reserved = array_reserve(n->reserved, sizeof(*n->reserved), n->n_reserved, &n->cap_reserved, 16);
+    n->reserved[n->n_reserved++] = xstrdup(name);
 }
 
 /* Formats `owner` relative to the apex, without a trailing dot. The apex itself yields "". */
@@ -39,26 +28,24 @@ static void relative_text(const struct dns_name *owner, const struct dns_name *a
     dns_name_text_undotted(wire, out);
 }
 
-/* Adds the names that the zone hides to those that services cannot have. Returns 0 or ERR_NOMEM. */
-static int reserve_zone(struct zones *n, const struct zone *z)
+/* Adds the names that the zone hides to those that services cannot have. */
+static void reserve_zone(struct zones *n, const struct zone *z)
 {
     char text[DNS_NAME_TEXT_MAX];
     for (size_t i = 0; i < z->n; i++) {
         relative_text(&z->rrsets[i].owner, &z->apex, text);
         if (text[0] == '\0' || !zone_rrset_hides_service(&z->rrsets[i]))
             continue;
-        if (reserve(n, text) != 0)
-            return ERR_NOMEM;
+        reserve(n, text);
     }
-    return 0;
 }
 
-/* Reserves the service names that end in the domain. Returns 0 or ERR_NOMEM. */
-static int reserve_suffix(struct zones *n, const struct dns_name *apex)
+/* Reserves the service names that end in the domain. */
+static void reserve_suffix(struct zones *n, const struct dns_name *apex)
 {
     char suffix[1 + DNS_NAME_TEXT_MAX] = ".";
     dns_name_text_undotted(apex->wire, suffix + 1);
-    return reserve(n, suffix);
+    reserve(n, suffix);
 }
 
 /* Returns true if the server adds the name ns.DOMAIN, because the zone, which may be NULL, has no NS records. */
@@ -83,15 +70,11 @@ static int load_domain(const struct config *c, size_t i, struct zones *n, struct
         if (n->zones[i]->n_skipped > 0)
             log_event(LOG_LEVEL_WARN, "zone_records_skipped", "records", LOG_NUM(n->zones[i]->n_skipped), "reason",
                       n->zones[i]->first_skipped.text, NULL);
-        if (reserve_zone(n, n->zones[i]) != 0)
-            return no_memory(e);
+        reserve_zone(n, n->zones[i]);
     }
-    if (needs_default_ns(n->zones[i], &apex)) {
-        if (reserve(n, "ns") != 0)
-            return no_memory(e);
-    }
-    if (reserve_suffix(n, &apex) != 0)
-        return no_memory(e);
+    if (needs_default_ns(n->zones[i], &apex))
+        reserve(n, "ns");
+    reserve_suffix(n, &apex);
     n->domains[i] = (struct publish_domain){.apex = apex, .zone = n->zones[i]};
     n->n_domains++;
     return 0;
@@ -144,9 +127,7 @@ static int load_cluster(const struct config *c, const struct dns_name *cluster, 
 /* Adds the subdomains of all remote clusters, and reserves their names. */
 static int load_clusters(const struct config *c, struct zones *n, struct err *e)
 {
-    n->clusters = calloc(c->n_clusters + 1, sizeof(*n->clusters)); /* The spare element avoids a size of 0. */
-    if (n->clusters == NULL)
-        return no_memory(e);
+    n->clusters = xcalloc(c->n_clusters, sizeof(*n->clusters));
     for (size_t i = 0; i < c->n_clusters; i++) {
         const struct dns_name *cluster = c->clusters[i];
         int rc = load_cluster(c, cluster, n, e);
@@ -154,8 +135,7 @@ static int load_clusters(const struct config *c, struct zones *n, struct err *e)
             return rc;
         char text[DNS_NAME_TEXT_MAX];
         relative_text(cluster, &n->domains[parent_domain(c, cluster, n)].apex, text);
-        if (reserve(n, text) != 0)
-            return no_memory(e);
+        reserve(n, text);
     }
     return 0;
 }

@@ -23,6 +23,7 @@
 #include "base/log.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 #include "platform/sys/thread.h"
 
 #define CONTENT_TYPE "protobuf:dnstap.Dnstap"
@@ -122,13 +123,11 @@ static uint8_t *put_message_head(uint8_t *at, const struct query_entry *e)
     return put_field(at, 14, TYPE_BYTES, e->len);                      /* response_message */
 }
 
-/* Appends the entry's Dnstap message to d->frames, and its length to d->batch. Skips it if memory runs out. */
+/* Appends the entry's Dnstap message to d->frames, and its length to d->batch. */
 static void encode(void *arg, const struct query_entry *e)
 {
     struct dnstap *d = arg;
     uint8_t *frame = buf_reserve(&d->frames, OVERHEAD_MAX + e->len);
-    if (frame == NULL)
-        return;
     uint8_t head[64];
     size_t head_len = (size_t)(put_message_head(head, e) - head);
     size_t identity_len = strlen(d->identity);
@@ -184,8 +183,6 @@ static fstrm_res file_write(void *arg, const struct iovec *parts, int n)
     for (int i = 0; i < n; i++)
         buf_append(&d->output, parts[i].iov_base, parts[i].iov_len);
     errno = ENOSPC; /* A short write does not set it. */
-    if (d->output.failed)
-        return fstrm_res_failure;
     if (write(d->fd, d->output.data, d->output.len) != (ssize_t)d->output.len)
         return fstrm_res_failure;
     return fstrm_res_success;
@@ -250,18 +247,17 @@ static size_t write_batch(struct dnstap *d)
     d->n_batch = 0;
     size_t n = query_ring_drain(d->ring, BATCH, encode, d);
     size_t at = 0; /* The buffer may have moved while it was filled, so the addresses are set only now. */
-    for (size_t i = 0; i < d->n_batch; i++) {
+    for (size_t i = 0; i < n; i++) {
         d->batch[i].iov_base = d->frames.data + at;
         at += d->batch[i].iov_len;
     }
-    size_t n_written = 0;
-    if (d->writer != NULL && d->n_batch > 0) {
-        bool is_written = fstrm_writer_writev(d->writer, d->batch, (int)d->n_batch) == fstrm_res_success;
+    bool is_written = false;
+    if (d->writer != NULL && n > 0) {
+        is_written = fstrm_writer_writev(d->writer, d->batch, (int)n) == fstrm_res_success;
         record_result(d, is_written);
-        if (is_written)
-            n_written = d->n_batch;
     }
-    counter_add(&d->unwritten, n - n_written);
+    if (!is_written)
+        counter_add(&d->unwritten, n);
     return n;
 }
 
@@ -298,15 +294,11 @@ static void dnstap_free(struct dnstap *d)
 
 int dnstap_start(const char *target, const char *identity, struct dnstap **out, struct err *e)
 {
-    struct dnstap *d = calloc(1, sizeof(*d));
-    if (d == NULL)
-        return ERR_NOMEM;
+    struct dnstap *d = xcalloc(1, sizeof(*d));
     CSTR_COPY(d->target, target);
     CSTR_COPY(d->identity, identity);
     d->ring = query_ring_new();
-    int rc = ENOMEM;
-    if (d->ring != NULL)
-        rc = thread_start(&d->thread, NULL, run, d);
+    int rc = thread_start(&d->thread, NULL, run, d);
     if (rc != 0) {
         dnstap_free(d);
         return err_set(e, ERR_IO, "cannot start the dnstap thread: %s", strerror(rc));

@@ -10,7 +10,7 @@ struct dnstap;
 
 /* Validates a target, which is "/PATH" or "unix:/PATH". Returns 0 or ERR_BADARG. */
 int dnstap_check(const char *target, struct err *e) MUST_CHECK;
-/* Starts the thread; the strings are copied. Returns ERR_NOMEM or ERR_IO. The thread retries a target that fails. */
+/* Starts the thread; the strings are copied. Returns 0 or ERR_IO. The thread retries a target that fails. */
 int dnstap_start(const char *target, const char *identity, struct dnstap **out, struct err *e) MUST_CHECK;
 /* Queues a copy of the entry for the thread, or drops and counts it if the queue is full. */
 void dnstap_add(struct dnstap *d, const struct query_entry *entry);

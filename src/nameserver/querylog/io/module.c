@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "base/xalloc.h"
 #include "nameserver/querylog/io/dnstap.h"
 #include "platform/sys/random.h"
 
@@ -119,14 +120,9 @@ int querylog_module_start(struct querylog_state *s, const struct querylog_module
     *s = (struct querylog_state){.deps = *deps, .log = {.seed = random_u64()}, .next_ms = UINT64_MAX};
     list_init(&s->log.readers);
     reloaded(s, settings);
-    s->rings = calloc(deps->n_workers + 1, sizeof(struct query_ring *)); /* The array ends with NULL. */
-    if (s->rings == NULL)
-        return ERR_NOMEM;
-    for (unsigned i = 0; i < deps->n_workers; i++) {
+    s->rings = xcalloc(deps->n_workers + 1, sizeof(struct query_ring *)); /* The array ends with NULL. */
+    for (unsigned i = 0; i < deps->n_workers; i++)
         s->rings[i] = query_ring_new();
-        if (s->rings[i] == NULL)
-            return ERR_NOMEM;
-    }
     int rc = 0;
     if (HAVE_FSTRM && c->dns.dnstap != NULL)
         rc = dnstap_start(c->dns.dnstap, deps->node_name, &s->dnstap, e);

@@ -15,7 +15,7 @@ struct querylog_module_deps {
 };
 
 extern const struct module querylog_module;
-/* Creates a ring for each worker, and starts dnstap if it is configured. Returns 0, ERR_NOMEM or ERR_IO. */
+/* Creates a ring for each worker, and starts dnstap if it is configured. Returns 0 or ERR_IO. */
 int querylog_module_start(struct querylog_state *s, const struct querylog_module_deps *deps,
                           const struct module_settings *settings, struct err *e) MUST_CHECK;
 /* Returns the query log, which is valid until the module stops. */

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/io/file.h"
+#include "base/xalloc.h"
 
 #include "base/text/cstr.h"
 
@@ -27,9 +28,7 @@ struct files {
 /* Reads the file `path` as the next layer. */
 static int files_add(struct files *f, const char *path, struct err *e)
 {
-    char *label = strdup(path);
-    if (label == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    char *label = xstrdup(path);
     f->paths[f->n] = label;
     struct buf *text = &f->texts[f->n];
     buf_init(text, CONFIG_FILE_MAX);

@@ -14,6 +14,7 @@
 
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 
 #define WATCH_TIMEOUT_MS 5000 /* Timeout for etcd to confirm a new watch. */
 #define ALARM_TIMEOUT_MS 2000
@@ -26,16 +27,6 @@ struct etcd_watcher {
     struct etcd_watch_handler handler;
     int64_t next; /* First revision that has not been delivered yet. */
 };
-
-/* Starts a call, or fails it with `code` if that is not 0. `code` is the result of encoding the message. */
-static void start_call(const struct etcd_caller *k, int code, struct etcd_bytes message,
-                       const struct etcd_rpc_options *o)
-{
-    if (code != 0)
-        etcd_rpc_reject(k, code);
-    else if (etcd_rpc_start(k, message, o) == NULL)
-        etcd_rpc_reject(k, ERR_NOMEM);
-}
 
 static struct etcd_client *client_of(struct etcd *e)
 {
@@ -88,9 +79,8 @@ static void call_range(struct etcd *e, const struct etcd_range *r, uint32_t time
                                               .needs_leader = true,
                                               .finish = finish_range};
     struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
-    struct etcd_bytes message;
-    int code = etcd_encode_range(&k.client->out, r, &message);
-    start_call(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms, .is_local = r->is_serializable});
+    struct etcd_bytes message = etcd_encode_range(&k.client->out, r);
+    etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms, .is_local = r->is_serializable});
 }
 
 static void call_txn(struct etcd *e, const struct etcd_txn *t, uint32_t timeout_ms, etcd_txn_done *done, void *arg)
@@ -100,7 +90,11 @@ static void call_txn(struct etcd *e, const struct etcd_txn *t, uint32_t timeout_
     struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
     struct etcd_bytes message;
     int code = etcd_encode_txn(&k.client->out, t, &message);
-    start_call(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
+    if (code != 0) {
+        etcd_rpc_reject(&k, code);
+        return;
+    }
+    etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
 }
 
 static void call_compact(struct etcd *e, int64_t revision, uint32_t timeout_ms, etcd_done *done, void *arg)
@@ -108,9 +102,8 @@ static void call_compact(struct etcd *e, int64_t revision, uint32_t timeout_ms, 
     static const struct etcd_method method = {
         .path = "/etcdserverpb.KV/Compact", .needs_leader = true, .finish = finish_plain};
     struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
-    struct etcd_bytes message;
-    int code = etcd_encode_compact(&k.client->out, revision, &message);
-    start_call(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
+    struct etcd_bytes message = etcd_encode_compact(&k.client->out, revision);
+    etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
 }
 
 /* ── leases ── */
@@ -130,9 +123,8 @@ static void call_grant(struct etcd *e, int64_t ttl_s, uint32_t timeout_ms, etcd_
     static const struct etcd_method method = {
         .path = "/etcdserverpb.Lease/LeaseGrant", .is_idempotent = true, .needs_leader = true, .finish = finish_lease};
     struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
-    struct etcd_bytes message;
-    int code = etcd_encode_grant(&k.client->out, ttl_s, &message);
-    start_call(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
+    struct etcd_bytes message = etcd_encode_grant(&k.client->out, ttl_s);
+    etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
 }
 
 static void call_keepalive(struct etcd *e, int64_t lease, uint32_t timeout_ms, etcd_lease_done *done, void *arg)
@@ -144,9 +136,8 @@ static void call_keepalive(struct etcd *e, int64_t lease, uint32_t timeout_ms, e
                                               .finish = finish_lease};
     struct etcd_caller k = {
         .client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg, .lease = lease};
-    struct etcd_bytes message;
-    int code = etcd_encode_lease(&k.client->out, lease, &message);
-    start_call(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
+    struct etcd_bytes message = etcd_encode_lease(&k.client->out, lease);
+    etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
 }
 
 static void call_revoke(struct etcd *e, int64_t lease, uint32_t timeout_ms, etcd_done *done, void *arg)
@@ -154,9 +145,8 @@ static void call_revoke(struct etcd *e, int64_t lease, uint32_t timeout_ms, etcd
     static const struct etcd_method method = {
         .path = "/etcdserverpb.Lease/LeaseRevoke", .is_idempotent = true, .needs_leader = true, .finish = finish_plain};
     struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
-    struct etcd_bytes message;
-    int code = etcd_encode_lease(&k.client->out, lease, &message);
-    start_call(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
+    struct etcd_bytes message = etcd_encode_lease(&k.client->out, lease);
+    etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
 }
 
 /* ── members ── */
@@ -187,7 +177,7 @@ static void request_alarms(const struct etcd_caller *status_call)
     struct etcd_caller k = *status_call;
     k.method = &method;
     const struct etcd_rpc_options o = {.timeout_ms = ALARM_TIMEOUT_MS, .endpoint = k.endpoint};
-    start_call(&k, 0, (struct etcd_bytes){0}, &o);
+    etcd_rpc_start(&k, (struct etcd_bytes){0}, &o);
 }
 
 /* Completes a status call. The callback receives the member's status, only its endpoint after an error, or NULL if
@@ -224,19 +214,23 @@ static void call_status(struct etcd *e, size_t endpoint, uint32_t timeout_ms, et
     struct etcd_endpoint *p = &c->endpoints[endpoint];
     k.endpoint = p;
     int code = etcd_endpoint_connect(p);
-    start_call(&k, code, (struct etcd_bytes){0}, &(struct etcd_rpc_options){.timeout_ms = timeout_ms, .endpoint = p});
+    if (code != 0) {
+        etcd_rpc_reject(&k, code);
+        return;
+    }
+    etcd_rpc_start(&k, (struct etcd_bytes){0}, &(struct etcd_rpc_options){.timeout_ms = timeout_ms, .endpoint = p});
 }
 
 /* ── watches ── */
 
 /* Frees the watcher of a stream that has ended, and calls its `ended` callback, always with an error. Notes for the
- * next watch whether a response was too large (ERR_NOMEM). */
+ * next watch whether a response was too large (ERR_SPACE). */
 static void finish_watch(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_watcher *w = k->arg;
     struct etcd_watch_handler handler = w->handler;
     free(w);
-    k->client->was_watch_too_large = code == ERR_NOMEM;
+    k->client->was_watch_too_large = code == ERR_SPACE;
     if (code == 0) /* A watch has no successful end. */
         handler.ended(handler.arg, ERR_UNAVAILABLE, CANCELLED);
     else
@@ -298,7 +292,7 @@ static void on_watch_message(const struct etcd_caller *k, struct etcd_bytes mess
     w->handler.events(w->handler.arg, &update.header, update.events, update.n); /* The callback may free `w`. */
 }
 
-/* Starts a watch that delivers the events from revision watch->from on. Returns NULL if out of memory. */
+/* Starts a watch that delivers the events from revision watch->from on. */
 static struct etcd_watcher *call_watch(struct etcd *e, const struct etcd_watch *watch,
                                        const struct etcd_watch_handler *h)
 {
@@ -307,24 +301,17 @@ static struct etcd_watcher *call_watch(struct etcd *e, const struct etcd_watch *
                                               .is_idempotent = true,
                                               .finish = finish_watch,
                                               .on_message = on_watch_message};
-    struct etcd_watcher *w = malloc(sizeof(*w));
+    struct etcd_watcher *w = xmalloc(sizeof(*w));
     struct etcd_caller k = {.client = client_of(e), .method = &method, .arg = w};
     struct etcd_watch request = *watch;
-    struct etcd_bytes message;
-    if (w == NULL)
-        return NULL;
     *w = (struct etcd_watcher){.handler = *h, .next = watch->from};
     /* Starting one revision early makes etcd report a compaction that has discarded deletes (docs/design/cluster.md).
      * But that revision may be the one that exceeded the buffer, in which case every watch would fail again. */
     if (request.from > 1 && !k.client->was_watch_too_large)
         request.from--;
     k.client->was_watch_too_large = false;
-    if (etcd_encode_watch(&k.client->out, &request, &message) == 0)
-        w->rpc = etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = WATCH_TIMEOUT_MS});
-    if (w->rpc == NULL) {
-        free(w);
-        return NULL;
-    }
+    struct etcd_bytes message = etcd_encode_watch(&k.client->out, &request);
+    w->rpc = etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = WATCH_TIMEOUT_MS});
     return w;
 }
 

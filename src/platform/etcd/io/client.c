@@ -22,6 +22,7 @@
 #include "base/minmax.h"
 #include "base/text/host_port.h"
 #include "base/text/number.h"
+#include "base/xalloc.h"
 
 #define CONNECT_MS     2000
 #define STAGGER_MS     300
@@ -189,32 +190,13 @@ static int parse_endpoint(const char *text, struct etcd_endpoint *p, struct err 
 
 static int create_endpoints(struct etcd_client *c, const struct etcd_client_options *o, struct err *e)
 {
-    c->endpoints = calloc(o->n_endpoints, sizeof(*c->endpoints));
-    if (c->endpoints == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    c->endpoints = xcalloc(o->n_endpoints, sizeof(*c->endpoints));
     c->n_endpoints = o->n_endpoints;
     for (size_t i = 0; i < o->n_endpoints; i++) {
         c->endpoints[i].client = c;
         int rc = parse_endpoint(o->endpoints[i], &c->endpoints[i], e);
         if (rc != 0)
             return rc;
-    }
-    return 0;
-}
-
-/* Returns 0 or ERR_NOMEM. */
-static int copy_strings(struct etcd_client *c, const struct etcd_client_options *o)
-{
-    if (o->user != NULL) {
-        c->user = strdup(o->user);
-        c->password = strdup(o->password);
-        if (c->user == NULL || c->password == NULL)
-            return ERR_NOMEM;
-    }
-    if (o->server_name != NULL) {
-        c->server_name = strdup(o->server_name);
-        if (c->server_name == NULL)
-            return ERR_NOMEM;
     }
     return 0;
 }
@@ -229,8 +211,12 @@ static int apply_options(struct etcd_client *c, const struct etcd_client_options
     bool has_password = o->password != NULL;
     if (has_user != has_password)
         return err_set(e, ERR_BADARG, "etcd authentication requires both a user and a password");
-    if (copy_strings(c, o) != 0)
-        return err_set_code(e, ERR_NOMEM);
+    if (has_user) {
+        c->user = xstrdup(o->user);
+        c->password = xstrdup(o->password);
+    }
+    if (o->server_name != NULL)
+        c->server_name = xstrdup(o->server_name);
     if (o->tls != NULL) {
         int rc = tls_new(o->tls, &c->tls, e);
         if (rc != 0)
@@ -246,10 +232,7 @@ static void on_reject(struct ev_loop *loop, ev_timer *timer, int events)
     size_t n = c->n_rejected; /* The callbacks may append more entries, which the next run handles. */
     for (size_t i = 0; i < n; i++) {
         struct etcd_rejection r = c->rejected[i];
-        int code = r.code;
-        if (code == ERR_NOMEM) /* To the caller, that would mean that the response was too large. */
-            code = ERR_UNAVAILABLE;
-        r.caller.method->finish(&r.caller, code, err_string(r.code), (struct etcd_bytes){0});
+        r.caller.method->finish(&r.caller, r.code, err_string(r.code), (struct etcd_bytes){0});
     }
     c->n_rejected -= n;
     memmove(c->rejected, c->rejected + n, c->n_rejected * sizeof(c->rejected[0]));
@@ -257,9 +240,7 @@ static void on_reject(struct ev_loop *loop, ev_timer *timer, int events)
 
 int etcd_client_new(const struct etcd_client_options *o, struct etcd **out, struct err *e)
 {
-    struct etcd_client *c = calloc(1, sizeof(*c));
-    if (c == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    struct etcd_client *c = xcalloc(1, sizeof(*c));
     c->etcd.vtable = &etcd_client_vtable;
     c->loop = o->loop;
     c->rng.state = o->seed;

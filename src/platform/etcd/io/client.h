@@ -31,7 +31,7 @@ struct etcd_client_options { /* The client borrows `loop` and copies everything 
     uint64_t seed;               /* Per-process random seed for the choice of the first member and for jitter. */
 };
 
-/* Creates a client, which connects on the first call. Returns 0, ERR_BADARG (invalid endpoint or file) or ERR_NOMEM. */
+/* Creates a client, which connects on the first call. Returns 0, ERR_BADARG (invalid option) or an error of tls_new. */
 int etcd_client_new(const struct etcd_client_options *o, struct etcd **out, struct err *e) MUST_CHECK;
 /* Frees the client and drops pending calls and watches without callbacks. Do not call from a callback. Accepts NULL. */
 void etcd_client_free(struct etcd *e);

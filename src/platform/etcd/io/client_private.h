@@ -85,7 +85,7 @@ struct etcd_client {
 
 /* Schedules the dispatch timer, which selects a member, logs in and sends the waiting calls, within `within_ms`. */
 void etcd_client_schedule(struct etcd_client *c, uint32_t within_ms);
-/* Connects to the endpoint unless it already has a connection. Returns 0, ERR_NOMEM or ERR_IO. */
+/* Connects to the endpoint unless it already has a connection. Fails like grpc_new. */
 int etcd_endpoint_connect(struct etcd_endpoint *p) MUST_CHECK;
 /* Starts a connection to the member that belongs to the caller. Fails like grpc_new. */
 int etcd_endpoint_open(const struct etcd_endpoint *p, const struct grpc_callbacks *callbacks,
@@ -103,7 +103,7 @@ struct etcd_rpc_options {
     struct etcd_endpoint *endpoint; /* Send only to this member; NULL allows any member. */
     bool is_local;                  /* The member can respond from local data, without a leader. */
 };
-/* Starts a call with a copy of `message`. If out of memory, returns NULL and runs no callback. */
+/* Starts a call with a copy of `message`. */
 struct etcd_rpc *etcd_rpc_start(const struct etcd_caller *k, struct etcd_bytes message,
                                 const struct etcd_rpc_options *o);
 /* Fails a call that could not be started. Its callback runs later, from the event loop. */

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "base/io/clock.h"
+#include "base/xalloc.h"
 
 #define LOGIN_MS 5000 /* Timeout of a login request. */
 #define RETRY_MS 1000 /* Delay before the next attempt after a rejected login. */
@@ -46,7 +47,7 @@ static void finish(const struct etcd_caller *k, int code, const char *reason, st
         code = etcd_decode_login(&c->in, response, &token);
     bool is_disabled = code != 0 && strstr(reason, "authentication is not enabled") != NULL;
     if (code == 0 || is_disabled) {
-        c->token = strdup(token);
+        c->token = xstrdup(token);
         c->token_serial++;
         etcd_rpc_send_waiting(c);
     } else if (code != ERR_UNAVAILABLE) {
@@ -66,7 +67,6 @@ static const struct etcd_method method = {.path = "/etcdserverpb.Auth/Authentica
 void etcd_login_begin(struct etcd_client *c)
 {
     struct etcd_caller k = {.client = c, .method = &method};
-    struct etcd_bytes message;
     uint64_t now_ms = clock_mono_ms();
     if (c->is_logging_in)
         return;
@@ -74,10 +74,7 @@ void etcd_login_begin(struct etcd_client *c)
         etcd_client_schedule(c, (uint32_t)(c->login_ms - now_ms));
         return;
     }
-    const struct etcd_rpc *rpc = NULL;
-    if (etcd_encode_login(&c->out, c->user, c->password, &message) == 0)
-        rpc = etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = LOGIN_MS});
-    c->is_logging_in = rpc != NULL;
-    if (!c->is_logging_in) /* Out of memory. */
-        etcd_client_schedule(c, ETCD_RETRY_MS);
+    struct etcd_bytes message = etcd_encode_login(&c->out, c->user, c->password);
+    etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = LOGIN_MS});
+    c->is_logging_in = true;
 }

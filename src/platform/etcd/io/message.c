@@ -12,19 +12,27 @@
 #include "base/minmax.h"
 #include "proto/etcd.pb-c.h"
 
-#define REQUEST_MAX (64 << 20)
+#define REQUEST_MAX (64 << 20) /* Bytes of a transaction. Any other request has at most two keys or names. */
 
 enum { COMPARE_MOD = 2 }; /* A value of etcd's enum CompareTarget. */
 enum { EVENT_DELETE = 1 };
 
 /* ── memory ── */
 
-static void *pb_alloc(void *arena, size_t n)
+struct unpack_memory {
+    struct arena *arena;
+    size_t limit; /* in bytes */
+};
+
+static void *pb_alloc(void *arg, size_t n)
 {
-    return arena_alloc(arena, n);
+    struct unpack_memory *memory = arg;
+    if (n > memory->limit || memory->arena->used > memory->limit - n)
+        return NULL;
+    return arena_alloc(memory->arena, n);
 }
 
-static void pb_free(void *arena, void *p)
+static void pb_free(void *arg, void *p)
 {
     /* Nothing to do: the arena is freed as a whole. */
 }
@@ -32,26 +40,15 @@ static void pb_free(void *arena, void *p)
 static void *alloc_message(struct arena *arena, const ProtobufCMessageDescriptor *type)
 {
     void *m = arena_alloc(arena, type->sizeof_message);
-    if (m != NULL)
-        protobuf_c_message_init(type, m);
+    protobuf_c_message_init(type, m);
     return m;
 }
 
-/* Allocates at least one element, so that NULL always means out of memory. */
-static void *alloc_array(struct arena *arena, size_t n, size_t size)
+/* Serialises the message into the arena. */
+static struct etcd_bytes pack(struct arena *arena, const ProtobufCMessage *m)
 {
-    return arena_alloc(arena, MAX(n, 1) * size);
-}
-
-/* Serialises the message into the arena. Returns 0 or ERR_NOMEM. */
-static int pack(struct arena *arena, const ProtobufCMessage *m, struct etcd_bytes *out)
-{
-    size_t len = protobuf_c_message_get_packed_size(m);
-    uint8_t *data = alloc_array(arena, len, 1);
-    if (data == NULL)
-        return ERR_NOMEM;
-    *out = (struct etcd_bytes){data, protobuf_c_message_pack(m, data)};
-    return 0;
+    uint8_t *data = arena_alloc(arena, protobuf_c_message_get_packed_size(m));
+    return (struct etcd_bytes){data, protobuf_c_message_pack(m, data)};
 }
 
 /* Returns the memory limit for unpacking a message of `len` bytes: 64 times its size plus 16 KiB, but at most 4 times
@@ -67,8 +64,9 @@ static size_t unpacked_max(size_t len)
 /* Resets the arena and parses a message into it. Returns NULL if the message is malformed or needs too much memory. */
 static void *unpack(struct arena *arena, const ProtobufCMessageDescriptor *type, struct etcd_bytes in)
 {
-    ProtobufCAllocator allocator = {.alloc = pb_alloc, .free = pb_free, .allocator_data = arena};
-    arena_reset(arena, unpacked_max(in.len));
+    struct unpack_memory memory = {arena, unpacked_max(in.len)};
+    ProtobufCAllocator allocator = {.alloc = pb_alloc, .free = pb_free, .allocator_data = &memory};
+    arena_reset(arena);
     return protobuf_c_message_unpack(type, &allocator, in.len, in.data);
 }
 
@@ -92,12 +90,12 @@ static void fill_range(Pb__RangeRequest *m, const struct etcd_range *r)
     m->count_only = r->count_only;
 }
 
-int etcd_encode_range(struct arena *arena, const struct etcd_range *r, struct etcd_bytes *out)
+struct etcd_bytes etcd_encode_range(struct arena *arena, const struct etcd_range *r)
 {
     Pb__RangeRequest m = PB__RANGE_REQUEST__INIT;
-    arena_reset(arena, REQUEST_MAX);
+    arena_reset(arena);
     fill_range(&m, r);
-    return pack(arena, &m.base, out);
+    return pack(arena, &m.base);
 }
 
 static void fill_compare(Pb__Compare *m, const struct etcd_compare *c)
@@ -111,19 +109,15 @@ static void fill_compare(Pb__Compare *m, const struct etcd_compare *c)
 static int make_txn(struct arena *arena, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out);
 
 /* Builds the protobuf message of one operation in the arena. `depth` is 0 in the outer transaction, and only that one
- * may contain others. Returns 0, ERR_NOMEM, or ERR_BADARG for deeper nesting. */
+ * may contain others. Returns 0, or ERR_BADARG for deeper nesting. */
 static int make_op(struct arena *arena, const struct etcd_op *op, unsigned depth, Pb__RequestOp **out)
 {
     Pb__RequestOp *m = alloc_message(arena, &pb__request_op__descriptor);
-    if (m == NULL)
-        return ERR_NOMEM;
     *out = m;
     switch (op->type) {
     case ETCD_PUT:
         m->request_case = PB__REQUEST_OP__REQUEST_PUT;
         m->put = alloc_message(arena, &pb__put_request__descriptor);
-        if (m->put == NULL)
-            return ERR_NOMEM;
         m->put->key = bytes_of(op->key, op->key_len);
         m->put->value = bytes_of(op->value, op->value_len);
         m->put->lease = op->lease;
@@ -131,15 +125,11 @@ static int make_op(struct arena *arena, const struct etcd_op *op, unsigned depth
     case ETCD_DELETE:
         m->request_case = PB__REQUEST_OP__REQUEST_DELETE_RANGE;
         m->delete_range = alloc_message(arena, &pb__delete_request__descriptor);
-        if (m->delete_range == NULL)
-            return ERR_NOMEM;
         m->delete_range->key = bytes_of(op->key, op->key_len);
         return 0;
     case ETCD_GET:
         m->request_case = PB__REQUEST_OP__REQUEST_RANGE;
         m->range = alloc_message(arena, &pb__range_request__descriptor);
-        if (m->range == NULL)
-            return ERR_NOMEM;
         fill_range(m->range, &(struct etcd_range){.key = op->key, .key_len = op->key_len});
         return 0;
     case ETCD_TXN:
@@ -153,9 +143,7 @@ static int make_op(struct arena *arena, const struct etcd_op *op, unsigned depth
 
 static int make_ops(struct arena *arena, const struct etcd_op *ops, size_t n, unsigned depth, Pb__RequestOp ***out)
 {
-    *out = alloc_array(arena, n, sizeof(**out));
-    if (*out == NULL)
-        return ERR_NOMEM;
+    *out = arena_alloc(arena, n * sizeof(**out));
     for (size_t i = 0; i < n; i++) {
         int rc = make_op(arena, &ops[i], depth, &(*out)[i]);
         if (rc != 0)
@@ -167,16 +155,10 @@ static int make_ops(struct arena *arena, const struct etcd_op *ops, size_t n, un
 static int make_txn(struct arena *arena, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out)
 {
     Pb__TxnRequest *m = alloc_message(arena, &pb__txn_request__descriptor);
-    if (m == NULL)
-        return ERR_NOMEM;
     *out = m;
-    m->compare = alloc_array(arena, t->n_compares, sizeof(*m->compare));
-    if (m->compare == NULL)
-        return ERR_NOMEM;
+    m->compare = arena_alloc(arena, t->n_compares * sizeof(*m->compare));
     for (size_t i = 0; i < t->n_compares; i++) {
         m->compare[i] = alloc_message(arena, &pb__compare__descriptor);
-        if (m->compare[i] == NULL)
-            return ERR_NOMEM;
         fill_compare(m->compare[i], &t->compares[i]);
     }
     m->n_compare = t->n_compares;
@@ -191,64 +173,66 @@ static int make_txn(struct arena *arena, const struct etcd_txn *t, unsigned dept
 int etcd_encode_txn(struct arena *arena, const struct etcd_txn *t, struct etcd_bytes *out)
 {
     Pb__TxnRequest *m;
-    arena_reset(arena, REQUEST_MAX);
+    arena_reset(arena);
     int rc = make_txn(arena, t, 0, &m);
     if (rc != 0)
         return rc;
-    return pack(arena, &m->base, out);
+    if (protobuf_c_message_get_packed_size(&m->base) > REQUEST_MAX)
+        return ERR_SPACE;
+    *out = pack(arena, &m->base);
+    return 0;
 }
 
-int etcd_encode_compact(struct arena *arena, int64_t revision, struct etcd_bytes *out)
+struct etcd_bytes etcd_encode_compact(struct arena *arena, int64_t revision)
 {
     Pb__CompactionRequest m = PB__COMPACTION_REQUEST__INIT;
-    arena_reset(arena, REQUEST_MAX);
+    arena_reset(arena);
     m.revision = revision;
-    return pack(arena, &m.base, out);
+    return pack(arena, &m.base);
 }
 
-int etcd_encode_watch(struct arena *arena, const struct etcd_watch *w, struct etcd_bytes *out)
+struct etcd_bytes etcd_encode_watch(struct arena *arena, const struct etcd_watch *w)
 {
     Pb__WatchCreateRequest create = PB__WATCH_CREATE_REQUEST__INIT;
     Pb__WatchRequest m = PB__WATCH_REQUEST__INIT;
-    arena_reset(arena, REQUEST_MAX);
+    arena_reset(arena);
     create.key = bytes_of(w->key, w->key_len);
     if (w->end != NULL)
         create.range_end = bytes_of(w->end, w->end_len);
     create.start_revision = w->from;
     m.create_request = &create;
-    return pack(arena, &m.base, out);
+    return pack(arena, &m.base);
 }
 
-int etcd_encode_grant(struct arena *arena, int64_t ttl_s, struct etcd_bytes *out)
+struct etcd_bytes etcd_encode_grant(struct arena *arena, int64_t ttl_s)
 {
     Pb__LeaseGrantRequest m = PB__LEASE_GRANT_REQUEST__INIT;
-    arena_reset(arena, REQUEST_MAX);
+    arena_reset(arena);
     m.ttl = ttl_s;
-    return pack(arena, &m.base, out);
+    return pack(arena, &m.base);
 }
 
-int etcd_encode_lease(struct arena *arena, int64_t lease, struct etcd_bytes *out)
+struct etcd_bytes etcd_encode_lease(struct arena *arena, int64_t lease)
 {
     Pb__LeaseRequest m = PB__LEASE_REQUEST__INIT;
-    arena_reset(arena, REQUEST_MAX);
+    arena_reset(arena);
     m.id = lease;
-    return pack(arena, &m.base, out);
+    return pack(arena, &m.base);
 }
 
-int etcd_encode_login(struct arena *arena, const char *user, const char *password, struct etcd_bytes *out)
+struct etcd_bytes etcd_encode_login(struct arena *arena, const char *user, const char *password)
 {
-    arena_reset(arena, REQUEST_MAX);
+    arena_reset(arena);
     Pb__AuthenticateRequest *m = alloc_message(arena, &pb__authenticate_request__descriptor);
-    if (m == NULL)
-        return ERR_NOMEM;
     m->name = (char *)(uintptr_t)user;
     m->password = (char *)(uintptr_t)password;
-    return pack(arena, &m->base, out);
+    return pack(arena, &m->base);
 }
 
 /* ── responses ──
  *
- * A failed allocation counts as ERR_FORMAT, because the usual cause is a message that exceeds unpacked_max. */
+ * Each struct that a decoder allocates corresponds to an unpacked one of about the same size or more, so unpacked_max
+ * also bounds the converted result. */
 
 static struct etcd_header header_of(const Pb__Header *h)
 {
@@ -282,9 +266,7 @@ int etcd_decode_range(struct arena *arena, struct etcd_bytes in, struct etcd_ran
     const Pb__RangeResponse *m = unpack(arena, &pb__range_response__descriptor, in);
     if (m == NULL)
         return ERR_FORMAT;
-    struct etcd_kv *kvs = alloc_array(arena, m->n_kvs, sizeof(*kvs));
-    if (kvs == NULL)
-        return ERR_FORMAT;
+    struct etcd_kv *kvs = arena_alloc(arena, m->n_kvs * sizeof(*kvs));
     for (size_t i = 0; i < m->n_kvs; i++)
         kvs[i] = kv_of(m->kvs[i]);
     *out = (struct etcd_range_result){
@@ -292,53 +274,36 @@ int etcd_decode_range(struct arena *arena, struct etcd_bytes in, struct etcd_ran
     return 0;
 }
 
-/* Converts the result of an ETCD_GET operation, which has at most one key. Returns 0, or ERR_FORMAT if the arena is
- * exhausted. */
-static int fill_get_result(struct arena *arena, const Pb__RangeResponse *m, struct etcd_op_result *out)
+/* Converts the result of an operation that is not a transaction. `range` is NULL unless it is an ETCD_GET, which has at
+ * most one key. */
+static struct etcd_op_result plain_result(struct arena *arena, const Pb__RangeResponse *range, bool is_delete)
 {
-    *out = (struct etcd_op_result){.type = ETCD_GET};
-    if (m->n_kvs == 0)
-        return 0;
+    if (range == NULL)
+        return (struct etcd_op_result){.type = is_delete ? ETCD_DELETE : ETCD_PUT};
+    if (range->n_kvs == 0)
+        return (struct etcd_op_result){.type = ETCD_GET};
     struct etcd_kv *kv = arena_alloc(arena, sizeof(*kv));
-    if (kv == NULL)
-        return ERR_FORMAT;
-    *kv = kv_of(m->kvs[0]);
-    out->kv = kv;
-    return 0;
+    *kv = kv_of(range->kvs[0]);
+    return (struct etcd_op_result){.type = ETCD_GET, .kv = kv};
 }
 
-/* Converts the result of an operation that is not a transaction. `range` is NULL unless it is an ETCD_GET. */
-static int fill_plain(struct arena *arena, const Pb__RangeResponse *range, bool is_delete, struct etcd_op_result *out)
-{
-    if (range != NULL)
-        return fill_get_result(arena, range, out);
-    *out = (struct etcd_op_result){.type = is_delete ? ETCD_DELETE : ETCD_PUT};
-    return 0;
-}
-
-/* Converts the result of a nested transaction. Returns 0, or ERR_FORMAT if the arena is exhausted. */
-static int fill_inner(struct arena *arena, const Pb__InnerTxnResponse *m, struct etcd_op_result *out)
+/* Converts the result of a nested transaction. */
+static struct etcd_op_result inner_result(struct arena *arena, const Pb__InnerTxnResponse *m)
 {
     struct etcd_txn_result *txn = arena_alloc(arena, sizeof(*txn));
-    struct etcd_op_result *ops = alloc_array(arena, m->n_responses, sizeof(*ops));
-    if (txn == NULL || ops == NULL)
-        return ERR_FORMAT;
-    for (size_t i = 0; i < m->n_responses; i++) {
-        int rc = fill_plain(arena, m->responses[i]->range, m->responses[i]->delete_range != NULL, &ops[i]);
-        if (rc != 0)
-            return rc;
-    }
+    struct etcd_op_result *ops = arena_alloc(arena, m->n_responses * sizeof(*ops));
+    for (size_t i = 0; i < m->n_responses; i++)
+        ops[i] = plain_result(arena, m->responses[i]->range, m->responses[i]->delete_range != NULL);
     *txn = (struct etcd_txn_result){
         .header = header_of(m->header), .succeeded = m->succeeded, .ops = ops, .n = m->n_responses};
-    *out = (struct etcd_op_result){.type = ETCD_TXN, .txn = txn};
-    return 0;
+    return (struct etcd_op_result){.type = ETCD_TXN, .txn = txn};
 }
 
-static int fill_result(struct arena *arena, const Pb__ResponseOp *op, struct etcd_op_result *out)
+static struct etcd_op_result result_of(struct arena *arena, const Pb__ResponseOp *op)
 {
     if (op->txn != NULL)
-        return fill_inner(arena, op->txn, out);
-    return fill_plain(arena, op->range, op->delete_range != NULL, out);
+        return inner_result(arena, op->txn);
+    return plain_result(arena, op->range, op->delete_range != NULL);
 }
 
 int etcd_decode_txn(struct arena *arena, struct etcd_bytes in, struct etcd_txn_result *out)
@@ -346,14 +311,9 @@ int etcd_decode_txn(struct arena *arena, struct etcd_bytes in, struct etcd_txn_r
     const Pb__TxnResponse *m = unpack(arena, &pb__txn_response__descriptor, in);
     if (m == NULL)
         return ERR_FORMAT;
-    struct etcd_op_result *ops = alloc_array(arena, m->n_responses, sizeof(*ops));
-    if (ops == NULL)
-        return ERR_FORMAT;
-    for (size_t i = 0; i < m->n_responses; i++) {
-        int rc = fill_result(arena, m->responses[i], &ops[i]);
-        if (rc != 0)
-            return rc;
-    }
+    struct etcd_op_result *ops = arena_alloc(arena, m->n_responses * sizeof(*ops));
+    for (size_t i = 0; i < m->n_responses; i++)
+        ops[i] = result_of(arena, m->responses[i]);
     *out = (struct etcd_txn_result){
         .header = header_of(m->header), .succeeded = m->succeeded, .ops = ops, .n = m->n_responses};
     return 0;
@@ -364,9 +324,7 @@ int etcd_decode_watch(struct arena *arena, struct etcd_bytes in, struct etcd_wat
     const Pb__WatchResponse *m = unpack(arena, &pb__watch_response__descriptor, in);
     if (m == NULL)
         return ERR_FORMAT;
-    struct etcd_event *events = alloc_array(arena, m->n_events, sizeof(*events));
-    if (events == NULL)
-        return ERR_FORMAT;
+    struct etcd_event *events = arena_alloc(arena, m->n_events * sizeof(*events));
     for (size_t i = 0; i < m->n_events; i++) {
         if (m->events[i]->kv == NULL)
             return ERR_FORMAT;

@@ -18,22 +18,21 @@ struct etcd_bytes {
     size_t len;
 };
 
-/* Encodes a read of a key or a range. Resets `arena`, which then holds `out`. Returns 0 or ERR_NOMEM. */
-int etcd_encode_range(struct arena *arena, const struct etcd_range *r, struct etcd_bytes *out) MUST_CHECK;
-/* Encodes a transaction. Resets `arena`, which then holds `out`. Returns 0, ERR_NOMEM, or ERR_BADARG if transactions
- * are nested more than one level deep. */
+/* Encodes a read of a key or a range. */
+struct etcd_bytes etcd_encode_range(struct arena *arena, const struct etcd_range *r);
+/* Encodes a transaction. Returns 0, ERR_SPACE if it exceeds 64 MiB, or ERR_BADARG if transactions are nested more than
+ * one level deep. */
 int etcd_encode_txn(struct arena *arena, const struct etcd_txn *t, struct etcd_bytes *out) MUST_CHECK;
-/* Encodes a request to discard the history before `revision`. Resets `arena`, which then holds `out`. Returns 0 or
- * ERR_NOMEM. */
-int etcd_encode_compact(struct arena *arena, int64_t revision, struct etcd_bytes *out) MUST_CHECK;
-/* Encodes a request to create a watch. Resets `arena`, which then holds `out`. Returns 0 or ERR_NOMEM. */
-int etcd_encode_watch(struct arena *arena, const struct etcd_watch *w, struct etcd_bytes *out) MUST_CHECK;
-/* Encodes a request for a new lease. Resets `arena`, which then holds `out`. Returns 0 or ERR_NOMEM. */
-int etcd_encode_grant(struct arena *arena, int64_t ttl_s, struct etcd_bytes *out) MUST_CHECK;
-/* Encodes a keepalive or a revocation of a lease. Resets `arena`, which then holds `out`. Returns 0 or ERR_NOMEM. */
-int etcd_encode_lease(struct arena *arena, int64_t lease, struct etcd_bytes *out) MUST_CHECK;
-/* Encodes a request for an authentication token. Resets `arena`, which then holds `out`. Returns 0 or ERR_NOMEM. */
-int etcd_encode_login(struct arena *arena, const char *user, const char *password, struct etcd_bytes *out) MUST_CHECK;
+/* Encodes a request to discard the history before `revision`. */
+struct etcd_bytes etcd_encode_compact(struct arena *arena, int64_t revision);
+/* Encodes a request to create a watch. */
+struct etcd_bytes etcd_encode_watch(struct arena *arena, const struct etcd_watch *w);
+/* Encodes a request for a new lease. */
+struct etcd_bytes etcd_encode_grant(struct arena *arena, int64_t ttl_s);
+/* Encodes a keepalive or a revocation of a lease. */
+struct etcd_bytes etcd_encode_lease(struct arena *arena, int64_t lease);
+/* Encodes a request for an authentication token. */
+struct etcd_bytes etcd_encode_login(struct arena *arena, const char *user, const char *password);
 
 struct etcd_watch_response { /* One message of a watch stream. */
     struct etcd_header header;

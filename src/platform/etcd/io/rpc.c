@@ -16,6 +16,7 @@
 #include "base/io/clock.h"
 #include "base/must.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 
 #define LOGINS_MAX 2 /* Maximum number of times that one call is retried with a new token. */
 
@@ -104,7 +105,7 @@ static bool may_retry(const struct etcd_rpc *r, const struct grpc_end *end, int 
 }
 
 /* Retries or fails a call that has ended with an error. An authentication error first causes a new login, and an
- * oversized read fails with ERR_NOMEM. An error that suggests a lost leader counts against the member, which may cause
+ * oversized read fails with ERR_SPACE. An error that suggests a lost leader counts against the member, which may cause
  * a failover. */
 static void on_failure(struct etcd_rpc *r, const struct grpc_end *end)
 {
@@ -117,7 +118,7 @@ static void on_failure(struct etcd_rpc *r, const struct grpc_end *end)
         code = ERR_NOAUTH;
     }
     if (r->caller.method->is_bulk_read && strcmp(end->reason, GRPC_TOO_LARGE) == 0)
-        code = ERR_NOMEM;
+        code = ERR_SPACE;
     bool is_leader_suspect = code == ERR_UNAVAILABLE && r->needs_leader;
     if (may_retry(r, end, code)) {
         move_to_waiting(r);
@@ -202,7 +203,7 @@ static void send_rpc(struct etcd_rpc *r, struct etcd_endpoint *p)
     if (!cstr_is_empty(c->token))
         headers[request.n_headers++] = (struct grpc_header){"token", c->token};
     r->call = grpc_call(p->grpc, &request, &(struct grpc_handler){.arg = r, .message = on_message, .ended = on_ended});
-    if (r->call == NULL) /* Out of memory: the call stays in the waiting list. */
+    if (r->call == NULL) /* nghttp2 has refused it: the call stays in the waiting list. */
         return;
     r->endpoint = p;
     r->token_serial = c->token_serial;
@@ -227,9 +228,7 @@ struct etcd_rpc *etcd_rpc_start(const struct etcd_caller *k, struct etcd_bytes m
                                 const struct etcd_rpc_options *o)
 {
     struct etcd_client *c = k->client;
-    struct etcd_rpc *r = malloc(sizeof(*r) + message.len);
-    if (r == NULL)
-        return NULL;
+    struct etcd_rpc *r = xmalloc(sizeof(*r) + message.len);
     *r = (struct etcd_rpc){.caller = *k,
                            .endpoint = o->endpoint,
                            .is_pinned = o->endpoint != NULL,

@@ -78,39 +78,25 @@ char *hostnet_ip_text(const struct hostnet_ip *ip, char out[ADDRESS_TEXT_MAX])
 
 /* ── building ── */
 
-int hostnet_add_link(struct hostnet *h, const struct hostnet_link *link)
+void hostnet_add_link(struct hostnet *h, const struct hostnet_link *link)
 {
-    struct hostnet_link *links = array_reserve(h->links, sizeof(*links), h->n_links, &h->cap_links, FIRST_CAP);
-    if (links == NULL)
-        return ERR_NOMEM;
-    h->links = links;
+    h->links = array_reserve(h->links, sizeof(*link), h->n_links, &h->cap_links, FIRST_CAP);
     h->links[h->n_links++] = *link;
-    return 0;
 }
 
-int hostnet_add_address(struct hostnet *h, const struct hostnet_address *address)
+void hostnet_add_address(struct hostnet *h, const struct hostnet_address *address)
 {
     const struct hostnet_link *link = hostnet_find_link(h, address->link);
     if (link == NULL || (link->flags & IFF_UP) == 0)
-        return 0;
-    struct hostnet_address *addresses =
-        array_reserve(h->addresses, sizeof(*addresses), h->n_addresses, &h->cap_addresses, FIRST_CAP);
-    if (addresses == NULL)
-        return ERR_NOMEM;
-    h->addresses = addresses;
+        return;
+    h->addresses = array_reserve(h->addresses, sizeof(*address), h->n_addresses, &h->cap_addresses, FIRST_CAP);
     h->addresses[h->n_addresses++] = *address;
-    return 0;
 }
 
-int hostnet_add_default(struct hostnet *h, const struct hostnet_route *route)
+void hostnet_add_default(struct hostnet *h, const struct hostnet_route *route)
 {
-    struct hostnet_route *routes =
-        array_reserve(h->defaults, sizeof(*routes), h->n_defaults, &h->cap_defaults, FIRST_CAP);
-    if (routes == NULL)
-        return ERR_NOMEM;
-    h->defaults = routes;
+    h->defaults = array_reserve(h->defaults, sizeof(*route), h->n_defaults, &h->cap_defaults, FIRST_CAP);
     h->defaults[h->n_defaults++] = *route;
-    return 0;
 }
 
 void hostnet_fini(struct hostnet *h)

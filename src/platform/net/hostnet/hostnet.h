@@ -8,7 +8,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/err.h"
 #include "platform/config/config.h"
 
 #define HOSTNET_KIND_MAX 16
@@ -80,11 +79,11 @@ char *hostnet_ip_text(const struct hostnet_ip *ip, char out[ADDRESS_TEXT_MAX]);
 
 /* ── building ── */
 
-/* Each of these appends a copy, and returns 0 or ERR_NOMEM. Add the interfaces first: an address is dropped unless its
- * interface is known and up. */
-int hostnet_add_link(struct hostnet *h, const struct hostnet_link *link) MUST_CHECK;
-int hostnet_add_address(struct hostnet *h, const struct hostnet_address *address) MUST_CHECK;
-int hostnet_add_default(struct hostnet *h, const struct hostnet_route *route) MUST_CHECK;
+/* Each of these appends a copy. Add the interfaces first: an address is dropped unless its interface is known and
+ * up. */
+void hostnet_add_link(struct hostnet *h, const struct hostnet_link *link);
+void hostnet_add_address(struct hostnet *h, const struct hostnet_address *address);
+void hostnet_add_default(struct hostnet *h, const struct hostnet_route *route);
 /* Frees the contents, and leaves `h` zero. */
 void hostnet_fini(struct hostnet *h);
 

@@ -33,11 +33,8 @@ static void handle_failure(struct hostnet_monitor *m, int rc)
         schedule_read(m, SETTLE_S);
         return;
     }
-    const char *reason = err_string(rc);
-    if (rc == ERR_IO)
-        reason = strerror(errno);
     if (!m->is_failing)
-        log_event(LOG_LEVEL_WARN, "networks_unknown", "reason", reason, "impact",
+        log_event(LOG_LEVEL_WARN, "networks_unknown", "reason", strerror(errno), "impact",
                   "the last known addresses and routes of this host stay in use until they can be read", NULL);
     m->is_failing = true;
     schedule_read(m, POLL_S);

@@ -29,8 +29,8 @@ struct netlink_span {
     size_t len;
 };
 
-/* Handles the payload of one message of a reply. Returns 0 or ERR_NOMEM. */
-typedef int reply_fn(void *arg, struct netlink_span payload);
+/* Handles the payload of one message of a reply. */
+typedef void reply_fn(void *arg, struct netlink_span payload);
 
 /* ── parsing ── */
 
@@ -113,24 +113,24 @@ static bool is_ip_family(unsigned family)
 
 /* ── replies ── */
 
-static int on_link(void *hostnet, struct netlink_span payload)
+static void on_link(void *hostnet, struct netlink_span payload)
 {
     struct ifinfomsg m;
     if (!take_header(&payload, &m, sizeof(m)))
-        return 0;
+        return;
     struct hostnet_link link = {
         .index = (unsigned)m.ifi_index, .flags = m.ifi_flags, .master = number_of(attribute(payload, IFLA_MASTER))};
     link.n_carrier_changes = number_of(attribute(payload, IFLA_CARRIER_CHANGES));
     copy_text(attribute(payload, IFLA_IFNAME), link.name, sizeof(link.name));
     copy_text(attribute(attribute(payload, IFLA_LINKINFO), IFLA_INFO_KIND), link.kind, sizeof(link.kind));
-    return hostnet_add_link(hostnet, &link);
+    hostnet_add_link(hostnet, &link);
 }
 
-static int on_address(void *hostnet, struct netlink_span payload)
+static void on_address(void *hostnet, struct netlink_span payload)
 {
     struct ifaddrmsg m;
     if (!take_header(&payload, &m, sizeof(m)) || !is_ip_family(m.ifa_family))
-        return 0;
+        return;
     struct hostnet_address address = {
         .ip = ip_of(attribute(payload, IFA_LOCAL)), /* Where this exists, IFA_ADDRESS may be the other end. */
         .prefix_len = m.ifa_prefixlen,
@@ -142,8 +142,8 @@ static int on_address(void *hostnet, struct netlink_span payload)
     if (address.ip.len == 0)
         address.ip = ip_of(attribute(payload, IFA_ADDRESS));
     if (address.ip.len == 0)
-        return 0;
-    return hostnet_add_address(hostnet, &address);
+        return;
+    hostnet_add_address(hostnet, &address);
 }
 
 /* Returns the gateway of a route or next hop. RTA_VIA holds an IPv6 gateway of an IPv4 route, after its family. */
@@ -167,20 +167,19 @@ static struct hostnet_route route_of(const struct rtmsg *m, struct netlink_span 
 }
 
 /* Notes that the next hop's interface has a gateway, and keeps the next hop if it belongs to a default route. */
-static int add_next_hop(struct hostnet *h, const struct rtmsg *m, const struct hostnet_route *hop)
+static void add_next_hop(struct hostnet *h, const struct rtmsg *m, const struct hostnet_route *hop)
 {
     struct hostnet_link *link = hostnet_find_link(h, hop->link);
     if (link == NULL)
-        return 0;
+        return;
     if (hop->gateway.len != 0)
         link->has_gateway = true;
-    if (m->rtm_dst_len != 0)
-        return 0;
-    return hostnet_add_default(h, hop);
+    if (m->rtm_dst_len == 0)
+        hostnet_add_default(h, hop);
 }
 
 /* Adds the live next hops of a multipath route. `hop` has the properties that they share. */
-static int add_next_hops(struct hostnet *h, const struct rtmsg *m, struct hostnet_route hop, struct netlink_span hops)
+static void add_next_hops(struct hostnet *h, const struct rtmsg *m, struct hostnet_route hop, struct netlink_span hops)
 {
     struct rtnexthop header;
     struct netlink_span attributes;
@@ -191,34 +190,31 @@ static int add_next_hops(struct hostnet *h, const struct rtmsg *m, struct hostne
             continue;
         hop.link = (unsigned)header.rtnh_ifindex;
         hop.gateway = gateway_of(attributes);
-        int rc = add_next_hop(h, m, &hop);
-        if (rc != 0)
-            return rc;
+        add_next_hop(h, m, &hop);
     }
-    return 0;
 }
 
-static int on_route(void *hostnet, struct netlink_span payload)
+static void on_route(void *hostnet, struct netlink_span payload)
 {
     struct rtmsg m;
     if (!take_header(&payload, &m, sizeof(m)) || !is_ip_family(m.rtm_family))
-        return 0;
+        return;
     if (m.rtm_table != RT_TABLE_MAIN || m.rtm_type != RTN_UNICAST)
-        return 0;
+        return;
     struct hostnet_route route = route_of(&m, payload);
     struct netlink_span hops = attribute(payload, RTA_MULTIPATH);
     if (hops.len > 0)
-        return add_next_hops(hostnet, &m, route, hops);
-    return add_next_hop(hostnet, &m, &route);
+        add_next_hops(hostnet, &m, route, hops);
+    else
+        add_next_hop(hostnet, &m, &route);
 }
 
 /* Stores the result of a route lookup in the struct hostnet_route `out`, unless the destination is this host. */
-static int on_lookup(void *out, struct netlink_span payload)
+static void on_lookup(void *out, struct netlink_span payload)
 {
     struct rtmsg m;
     if (take_header(&payload, &m, sizeof(m)) && m.rtm_type == RTN_UNICAST)
         *(struct hostnet_route *)out = route_of(&m, payload);
-    return 0;
 }
 
 /* ── requests ── */
@@ -234,7 +230,7 @@ static int result_of(struct netlink_span payload)
 }
 
 /* Sends a request, and passes each message of the reply to `each`. The kernel queues every part of the reply during the
- * system call before it, so this never waits. Returns 0, ERR_NOMEM, ERR_MORE, or ERR_IO with errno set. */
+ * system call before it, so this never waits. Returns 0, ERR_MORE, or ERR_IO with errno set. */
 static int exchange(int fd, const struct nlmsghdr *request, reply_fn *each, void *arg)
 {
     uint8_t datagram[DATAGRAM_MAX];
@@ -251,9 +247,7 @@ static int exchange(int fd, const struct nlmsghdr *request, reply_fn *each, void
                 return ERR_MORE;
             if (header.nlmsg_type == NLMSG_DONE || header.nlmsg_type == NLMSG_ERROR)
                 return result_of(payload);
-            int rc = each(arg, payload);
-            if (rc != 0)
-                return rc;
+            each(arg, payload);
         }
     }
 }

@@ -110,8 +110,8 @@ def test_stored_name_loads(server):
     restored.cli("restore", s.path("backup.json"))
     wait_until(lambda: restored.query(s.name("web"), "A").answer[0].ttl == 7)
 
-    s.cli("config", "apply", "-", stdin=s.cli("config", "show").stdout)
     n_warnings = s.log().count("shared_section_ignored")
+    s.cli("config", "apply", "-", stdin=s.cli("config", "show").stdout)
     assert s.restart().log().count("shared_section_ignored") == n_warnings > 0
 
 

@@ -24,7 +24,7 @@ static struct buf reply;
 static int setup(void **state)
 {
     notify_fixture_init(&f, 1, "");
-    assert_int_equal(changelog_new(10, 1, &changelog), 0);
+    changelog = changelog_new(10, 1);
     const struct access_sources sources = {.path = "tokens", .text = TOKENS, .len = strlen(TOKENS)};
     assert_int_equal(access_tokens_new(&sources, &tokens, NULL), 0);
     access_login(&client, NULL, NULL);
@@ -85,7 +85,7 @@ static void configure_virtuals(bool has_untagged)
     struct publish_domain domain = {.zone = NULL};
     assert_int_equal(dns_name_parse("service.local", &domain.apex, NULL), 0);
     const struct publish_options options = {.domains = &domain, .n_domains = 1, .services = &web, .n_services = 1};
-    assert_int_equal(publish_configure(f.dns.publisher, &options, f.dns.now_ms), 0);
+    publish_configure(f.dns.publisher, &options, f.dns.now_ms);
 }
 
 static void rows_say_whether_an_instance_is_served_and_why(void **state)

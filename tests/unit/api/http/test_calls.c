@@ -442,26 +442,6 @@ static void long_list_is_sliced_once_and_shared(void **state)
     http_fixture_fini(&f);
 }
 
-static void long_list_handles_allocation_failure(void **state)
-{
-    struct http_fixture f;
-    char line[64];
-    http_fixture_init(&f, NULL);
-    for (unsigned i = 1; i <= 150; i++)
-        register_at(&f, i, 0);
-    http_advance(&f, 1);
-    for (unsigned n = 1, has_failed = 1; has_failed; n++) {
-        snprintf(line, sizeof(line), "GET /v1/health/service/web?other=%u", n);
-        heap_fail_at(n);
-        int status = http_fetch(&f, line, "");
-        has_failed = heap_reset();
-        if (status != 200)
-            assert_int_equal(http_fetch(&f, line, ""), 200);
-        assert_contains(&f, "\"Port\":150");
-    }
-    http_fixture_fini(&f);
-}
-
 static void response_is_cached_until_a_change(void **state)
 {
     struct http_fixture f;
@@ -482,9 +462,7 @@ static void response_is_cached_until_a_change(void **state)
     http_fixture_fini(&f);
 }
 
-/* Fails each allocation in turn. The request may get an error or no response, but nothing leaks and a retry
- * succeeds. */
-static void requests_handle_allocation_failure(void **state)
+static void requests_leak_no_memory(void **state)
 {
     static const char *const requests[][2] = {
         {REGISTER, "{\"Name\":\"web\",\"ID\":\"a:b\",\"Port\":80,\"Tags\":[\"t\"],\"Meta\":{\"k\":\"v\"},\"Check\":{"
@@ -499,23 +477,14 @@ static void requests_handle_allocation_failure(void **state)
         {"PUT /v1/catalog/deregister", "{\"Node\":\"n\"}"},
     };
     long live = heap_live();
-    for (unsigned n = 0, reached = 1; reached > 0; n++) {
-        struct http_fixture f;
-        http_fixture_init(&f, NULL);
-        reached = 0;
-        for (size_t i = 0; i < sizeof(requests) / sizeof(requests[0]); i++) {
-            heap_fail_at(n);
-            int status = http_fetch(&f, requests[i][0], requests[i][1]);
-            bool has_failed = heap_reset();
-            reached += has_failed;
-            if (!has_failed || (status != 0 && status != 500 && status != 400 && status != 503))
-                assert_int_equal(status, 200);
-            if (http_fetch(&f, requests[i][0], requests[i][1]) != 200)
-                fail_msg("%s after allocation %u failed: %s", requests[i][0], n, f.text);
-        }
-        http_fixture_fini(&f);
-        assert_int_equal(heap_live(), live);
+    struct http_fixture f;
+    http_fixture_init(&f, NULL);
+    for (size_t i = 0; i < sizeof(requests) / sizeof(requests[0]); i++) {
+        assert_int_equal(http_fetch(&f, requests[i][0], requests[i][1]), 200);
+        assert_int_equal(http_fetch(&f, requests[i][0], requests[i][1]), 200); /* Each may be repeated. */
     }
+    http_fixture_fini(&f);
+    assert_int_equal(heap_live(), live);
 }
 
 int main(void)
@@ -539,9 +508,8 @@ int main(void)
         cmocka_unit_test(unsupported_features_fail_after_a_delay),
         cmocka_unit_test(filter_without_matches_yields_to_event_loop),
         cmocka_unit_test(long_list_is_sliced_once_and_shared),
-        cmocka_unit_test(long_list_handles_allocation_failure),
         cmocka_unit_test(response_is_cached_until_a_change),
-        cmocka_unit_test(requests_handle_allocation_failure),
+        cmocka_unit_test(requests_leak_no_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -210,7 +210,7 @@ static void change_wakes_only_matching_waiters(void **state)
     http_waiters_init(&w, 1, 1000);
     for (size_t i = 0; i < ARRAY_LEN(each); i++) {
         http_waiter_init(each[i]);
-        assert_int_equal(http_waiters_add(&w, each[i], &waits[i]), 0);
+        http_waiters_add(&w, each[i], &waits[i]);
     }
     assert_null(http_waiters_next(&w, 1000));
     http_waiters_changed(&w, "web", false);

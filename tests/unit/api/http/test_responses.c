@@ -16,7 +16,6 @@
 #include "base/text/cstr.h"
 #include "control/notify/notify.h"
 #include "nameserver/publish/virtual.h"
-#include "tests/lib/c/heap.h"
 #include "tests/lib/c/http_fixture.h"
 
 #define TEXT_MAX 1024
@@ -177,7 +176,7 @@ static void ignore_save(void *arg, const char *key, const void *value, size_t le
 static void silences_and_dismissals_need_the_right_to_write(void **state)
 {
     const struct notify_callbacks callbacks = {.save = ignore_save};
-    assert_int_equal(notify_new(&callbacks, f.alert_events, "test", &f.server.notify), 0);
+    f.server.notify = notify_new(&callbacks, f.alert_events, "test");
     expect("PUT /v1/silences/web?duration=soon", 400, "soon");
     expect("PUT /v1/silences/web?duration=2h&note=move", 200, "'note':'move'");
     expect("DELETE /v1/alerts/web", 200, "{'removed':false}");
@@ -246,25 +245,17 @@ static void service_shows_silence_only_if_it_has_it(void **state)
     i->service->n_silent = 0;
 }
 
-/* An empty list would make the hosts refuse all connections. */
-static void virtual_address_lists_its_targets_or_fails(void **state)
+static void virtual_address_lists_its_targets(void **state)
 {
     const struct config_virtual v = {.name = "virtual.web", .service = "web", .at.port = 80};
     const struct render_context context = {.registry = f.registry, .publisher = f.publisher};
     register_web();
-    bool was_injected = true;
-    for (unsigned n = 0; was_injected; n++) {
-        struct buf text = {0};
-        struct json j = json_begin(&text, false);
-        struct writer w = writer_json(&j);
-        heap_fail_at(n);
-        render_virtual(&w, &context, &v, NULL, 0);
-        was_injected = heap_reset();
-        assert_true(was_injected || !text.failed);
-        if (!text.failed)
-            assert_has(buf_cstr(&text), "'targets':[{'address':'10.0.0.5:80'");
-        buf_fini(&text);
-    }
+    struct buf text = {0};
+    struct json j = json_begin(&text, false);
+    struct writer w = writer_json(&j);
+    render_virtual(&w, &context, &v, NULL, 0);
+    assert_has(buf_cstr(&text), "'targets':[{'address':'10.0.0.5:80'");
+    buf_fini(&text);
 }
 
 /* Node b has left. Node c has a slow clock and other settings. */
@@ -388,7 +379,7 @@ int main(void)
         TEST(invalid_dns_queries_are_explained),
         TEST(only_writers_see_the_body_in_a_check_output),
         TEST(service_shows_silence_only_if_it_has_it),
-        TEST(virtual_address_lists_its_targets_or_fails),
+        TEST(virtual_address_lists_its_targets),
         TEST(nodes_are_sorted_and_show_their_differences),
         TEST(drain_is_a_maintenance_check),
         TEST(host_drain_is_a_maintenance_check_with_its_reason),

@@ -70,7 +70,7 @@ static void connect_client(struct fixture *f)
     assert_int_equal(bind(f->listener, (struct sockaddr *)&at, len), 0);
     assert_int_equal(listen(f->listener, 10), 0);
     assert_int_equal(getsockname(f->listener, (struct sockaddr *)&at, &len), 0);
-    assert_int_equal(httpd_listen(f->httpd, f->listener, false), 0);
+    httpd_listen(f->httpd, f->listener, false);
     f->client = socket(AF_INET, SOCK_STREAM, 0);
     assert_int_equal(connect(f->client, (struct sockaddr *)&at, len), 0);
     while (counts(f).open == 0)
@@ -84,7 +84,7 @@ static int setup(void **state)
     http_fixture_init(&f->http, NULL);
     f->config = config_accept("");
     f->loop = ev_loop_new(0);
-    assert_int_equal(main_loop_new(f->loop, &callbacks, &f->main_loop), 0);
+    f->main_loop = main_loop_new(f->loop, &callbacks);
     start_server(f);
     connect_client(f);
     *state = f;

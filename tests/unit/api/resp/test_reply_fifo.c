@@ -30,10 +30,7 @@ static int teardown(void **state)
 
 static uint32_t push(void)
 {
-    uint32_t seq;
-
-    assert_int_equal(reply_fifo_push(&f, EVENT_RENEW, &seq), 0);
-    return seq;
+    return reply_fifo_push(&f, EVENT_RENEW);
 }
 
 /* Completes request `seq` with a renewal reply that grants `s` seconds. */
@@ -66,7 +63,7 @@ static void early_replies_are_buffered(void **state)
 {
     uint32_t a = push(), b = push(), c;
 
-    assert_int_equal(reply_fifo_push_ready(&f, "+PONG\r\n", 7), 0);
+    reply_fifo_push_ready(&f, "+PONG\r\n", 7);
     c = push();
     fill(c, 3);
     fill(b, 2);
@@ -82,10 +79,10 @@ static void preformatted_replies_keep_order(void **state)
 {
     uint32_t a = push(), b = push();
 
-    assert_int_equal(reply_fifo_fill_ready(&f, b, "+two\r\n", 6, &w), 0);
+    reply_fifo_fill_ready(&f, b, "+two\r\n", 6, &w);
     expect("");
-    assert_int_equal(reply_fifo_fill_ready(&f, b, "+again\r\n", 8, &w), 0);
-    assert_int_equal(reply_fifo_fill_ready(&f, a, "+one\r\n", 6, &w), 0);
+    reply_fifo_fill_ready(&f, b, "+again\r\n", 8, &w);
+    reply_fifo_fill_ready(&f, a, "+one\r\n", 6, &w);
     expect("+one\r\n+two\r\n");
     assert_true(reply_fifo_is_empty(&f));
     assert_int_equal(f.buffered, 0);
@@ -147,42 +144,6 @@ static void random_completion_keeps_request_order(void **state)
     }
 }
 
-/* Queues 40 requests and completes them in reverse order. Returns 0 or the first error. */
-static int run_pipeline(void)
-{
-    struct effect reply = {.type = EFFECT_REPLY, .u.reply = {.lease_ms = 1000}};
-    uint32_t seqs[40];
-    int r = 0;
-
-    for (size_t i = 0; i < 40 && r == 0; i++)
-        r = i % 4 == 3 ? reply_fifo_push_ready(&f, "+PONG\r\n", 7) : reply_fifo_push(&f, EVENT_RENEW, &seqs[i]);
-    for (size_t i = 40; i-- > 0 && r == 0;)
-        r = i % 4 == 3 ? 0 : reply_fifo_fill(&f, seqs[i], &reply, &w);
-    return r;
-}
-
-static void allocation_failure_is_reported(void **state)
-{
-    long live = heap_live();
-
-    for (unsigned n = 0;; n++) {
-        reply_fifo_init(&f);
-        heap_fail_at(n);
-        int r = run_pipeline();
-        bool was_reached = heap_reset();
-        if (!was_reached)
-            assert_true(r == 0 && reply_fifo_is_empty(&f) && !out.failed);
-        else
-            assert_true(r == ERR_NOMEM || out.failed);
-        reply_fifo_fini(&f);
-        buf_fini(&out);
-        assert_int_equal(heap_live(), live);
-        if (!was_reached)
-            break;
-        assert_true(n < 1000);
-    }
-}
-
 /* Once the ring and the output buffer exist, in-order renewals allocate no memory. */
 static void renewals_allocate_nothing(void **state)
 {
@@ -205,7 +166,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(unexpected_replies_are_ignored, setup, teardown),
         cmocka_unit_test_setup_teardown(fifo_holds_maximum_number_of_replies, setup, teardown),
         cmocka_unit_test_setup_teardown(random_completion_keeps_request_order, setup, teardown),
-        cmocka_unit_test_setup_teardown(allocation_failure_is_reported, setup, teardown),
         cmocka_unit_test_setup_teardown(renewals_allocate_nothing, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -42,7 +42,7 @@ static void start_server(struct fixture *f)
         .core = f->parts.core,
         .alerting = &alerting,
     };
-    assert_int_equal(protocol_server_new(&deps, NULL, &f->server), 0);
+    f->server = protocol_server_new(&deps, NULL);
     protocol_server_configure(f->server, 10, &f->parts.options);
     f->server->shared.version = f->version;
 }
@@ -55,7 +55,7 @@ static void connect_client(struct fixture *f)
     assert_int_equal(bind(f->listener, (struct sockaddr *)&at, len), 0);
     assert_int_equal(listen(f->listener, 10), 0);
     assert_int_equal(getsockname(f->listener, (struct sockaddr *)&at, &len), 0);
-    assert_int_equal(protocol_server_listen(f->server, f->listener), 0);
+    protocol_server_listen(f->server, f->listener);
     f->client = socket(AF_INET, SOCK_STREAM, 0);
     assert_int_equal(connect(f->client, (struct sockaddr *)&at, len), 0);
 }
@@ -66,7 +66,7 @@ static int setup(void **state)
     const struct main_loop_callbacks callbacks = {.arg = f, .end = end_iteration, .next_ms = never};
     protocol_fixture_init(&f->parts, NULL);
     f->loop = ev_loop_new(0);
-    assert_int_equal(main_loop_new(f->loop, &callbacks, &f->main_loop), 0);
+    f->main_loop = main_loop_new(f->loop, &callbacks);
     start_server(f);
     connect_client(f);
     *state = f;

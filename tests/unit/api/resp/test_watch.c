@@ -8,7 +8,6 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/c/heap.h"
 #include "tests/lib/c/protocol_fixture.h"
 
 static struct protocol_fixture f;
@@ -191,7 +190,7 @@ static void snapshot_is_written_in_chunks(void **state)
     int chunks = 0;
 
     populate(30);
-    assert_int_equal(watch_new(&f.server, &f.client.access, NULL, NULL, &watch), 0);
+    watch = watch_new(&f.server, &f.client.access, NULL, NULL);
     buf_reset(&f.out);
     while ((r = pump(watch, 200)) == WATCH_MORE)
         chunks++;
@@ -208,7 +207,7 @@ static void snapshot_survives_removal_at_cursor(void **state)
     struct buf seen;
 
     populate(9);
-    assert_int_equal(watch_new(&f.server, &f.client.access, NULL, NULL, &watch), 0);
+    watch = watch_new(&f.server, &f.client.access, NULL, NULL);
     buf_reset(&f.out);
     assert_int_equal(pump(watch, 900), WATCH_MORE); /* Writes service s0 and part of s1. */
     buf_init(&seen, 0);
@@ -237,7 +236,7 @@ static void slow_consumer_gets_watch_lost(void **state)
     uint64_t from = registry_revision(f.registry);
 
     populate(2 * PROTOCOL_FIXTURE_HISTORY); /* fills the log, including its older changes */
-    assert_int_equal(watch_new(&f.server, &f.client.access, NULL, &from, &watch), 0);
+    watch = watch_new(&f.server, &f.client.access, NULL, &from);
     buf_reset(&f.out);
     assert_int_equal(pump(watch, 1), WATCH_MORE); /* Writes one change. */
     populate(2);                                  /* These are only renewals, which log no change. */
@@ -286,7 +285,7 @@ static void changelog_keeps_newest_changes(void **state)
 {
     struct changelog *c;
 
-    assert_int_equal(changelog_new(4, 100, &c), 0);
+    c = changelog_new(4, 100);
     assert_null(changelog_after(c, 0));
     assert_false(has_dropped(c, "web", 100));
     assert_true(has_dropped(c, "web", 99));
@@ -318,7 +317,7 @@ static void busy_writer_drops_only_its_own_changes(void **state)
     static const char *const services[] = {"a", "b", "c", "d", "e", "f", "g", "h", "i", "j"};
     struct changelog *c;
 
-    assert_int_equal(changelog_new(16, 0, &c), 0);
+    c = changelog_new(16, 0);
     record(c, "web", "shop 10.0.0.1 resp", 1);
     record(c, "web", "shop 10.0.0.1 resp", 2);
     record(c, "db", "anonymous 10.0.0.1 resp", 3);
@@ -344,7 +343,7 @@ static void every_dropped_change_is_reported(void **state)
     struct changelog *c;
     char service[16];
 
-    assert_int_equal(changelog_new(16, 0, &c), 0);
+    c = changelog_new(16, 0);
     for (unsigned revision = 1; revision <= 2000; revision++) {
         (void)snprintf(service, sizeof(service), "s%u", revision % 700);
         record(c, service, revision % 3 == 0 ? "busy 10.0.0.1 resp" : NULL, revision);
@@ -356,52 +355,6 @@ static void every_dropped_change_is_reported(void **state)
         assert_true(is_kept || revision <= 2000 - 16);
     }
     changelog_free(c);
-}
-
-/* If copying a service name fails, the change log restarts, and watchers that are behind get WATCH_LOST. */
-static void changelog_restarts_on_allocation_failure(void **state)
-{
-    struct watch *watch;
-
-    populate(2);
-    uint64_t from = registry_revision(f.registry);
-    assert_int_equal(watch_new(&f.server, &f.client.access, NULL, &from, &watch), 0);
-    struct service *s = registry_service(f.registry, "s0");
-    struct effect x = change_of(s, registry_instance(s, "i0"), from + 1);
-    heap_fail_at(0);
-    changelog_record(f.changelog, &x, 1);
-    assert_true(heap_reset());
-    assert_null(changelog_after(f.changelog, 0));
-    assert_int_equal(changelog_complete_after(f.changelog), from + 1);
-    buf_reset(&f.out);
-    assert_int_equal(pump(watch, 1000), WATCH_LOST);
-    watch_free(watch);
-}
-
-static void watch_reports_allocation_failure(void **state)
-{
-    long live = heap_live();
-    struct watch *watch = NULL;
-    struct changelog *c = NULL;
-
-    for (unsigned n = 0; n < 2; n++) {
-        heap_fail_at(n);
-        assert_int_equal(changelog_new(4, 0, &c), ERR_NOMEM);
-        assert_true(heap_reset());
-    }
-    heap_fail_at(0);
-    assert_int_equal(watch_new(&f.server, &f.client.access, NULL, NULL, &watch), ERR_NOMEM);
-    assert_true(heap_reset());
-    assert_int_equal(watch_new_subscription(&f.server, &watch), 0);
-    heap_fail_at(0); /* Fail the allocation of the channel array. */
-    assert_int_equal(watch_subscribe(watch, "web", false), ERR_NOMEM);
-    assert_true(heap_reset());
-    heap_fail_at(1); /* Fail the copy of the channel name. */
-    assert_int_equal(watch_subscribe(watch, "web", false), ERR_NOMEM);
-    assert_true(heap_reset());
-    assert_int_equal(watch_n_channels(watch), 0);
-    watch_free(watch);
-    assert_int_equal(heap_live(), live);
 }
 
 int main(void)
@@ -421,8 +374,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(changelog_keeps_newest_changes, setup, teardown),
         cmocka_unit_test(busy_writer_drops_only_its_own_changes),
         cmocka_unit_test(every_dropped_change_is_reported),
-        cmocka_unit_test_setup_teardown(changelog_restarts_on_allocation_failure, setup, teardown),
-        cmocka_unit_test_setup_teardown(watch_reports_allocation_failure, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

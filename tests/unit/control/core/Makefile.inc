@@ -1,4 +1,4 @@
 unit_tests += tests/unit/control/core/test_core
 
-tests_unit_control_core_test_core_SOURCES = tests/unit/control/core/test_core.c $(heap) $(dns_fixture)
-tests_unit_control_core_test_core_LDFLAGS = $(WRAP_HEAP)
+tests_unit_control_core_test_core_SOURCES = tests/unit/control/core/test_core.c $(dns_fixture)
+tests_unit_control_core_test_core_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=publish_flush

@@ -1,6 +1,6 @@
 /* Runs the real control plane (registry, memory store, publisher, health scheduler, changelog and core) on virtual
- * time, with a store and allocations that may fail. Every request must get exactly one reply, an acknowledged write
- * must be visible in DNS when its reply is sent, and DNS must match the registry once allocations succeed again. */
+ * time, with a store and a publisher that may fail. Every request must get exactly one reply, an acknowledged write
+ * must be visible in DNS when its reply is sent, and DNS must match the registry afterwards. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -11,11 +11,9 @@
 
 #include "control/core/core.h"
 #include "tests/lib/c/dns_fixture.h"
-#include "tests/lib/c/heap.h"
 
 #define REQUESTS     16
 #define ITERATION_MS 25
-#define PENDING_MAX  100
 
 struct plane_fixture {
     struct dns_fixture s;
@@ -31,19 +29,26 @@ struct plane_fixture {
     uint64_t follow_up; /* The ID of a renewal that the next reply submits, or 0. */
 };
 
+static bool is_publishing_stalled;
+
+int __real_publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms);
+int __wrap_publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms);
+
+int __wrap_publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
+{
+    return is_publishing_stalled ? ERR_UNAVAILABLE : __real_publish_flush(p, now_ms, mono_ms);
+}
+
 static struct loop_time plane_time(const struct plane_fixture *p)
 {
     return (struct loop_time){
         .now_ms = p->s.now_ms, .mono_ms = p->s.now_ms + DNS_FIXTURE_LAG_MS, .wall_us = p->s.now_ms * 1000};
 }
 
-/* Returns the number of A records served for "web". Failure injection is suspended so that an uncached response can be
- * built. */
+/* Returns the number of A records served for "web". */
 static unsigned count_addresses(struct plane_fixture *p)
 {
-    heap_suspend();
     dns_fixture_lookup(&p->s, "web.service.local", DNS_A);
-    heap_resume();
     return test_header_parse(p->s.packet).an;
 }
 
@@ -97,8 +102,8 @@ static void plane_init(struct plane_fixture *p)
     p->vtable = store_memory;
     dns_fixture_init(&p->s, &(struct dns_fixture_options){0});
     assert_int_equal(store_memory.open(NULL, NULL, NULL, &p->store, &e), 0);
-    assert_int_equal(health_new(8, 1, p->s.now_ms, &p->health), 0);
-    assert_int_equal(changelog_new(16, registry_revision(p->s.registry), &p->changelog), 0);
+    p->health = health_new(8, 1, p->s.now_ms);
+    p->changelog = changelog_new(16, registry_revision(p->s.registry));
     struct core_deps deps = {
         .registry = p->s.registry,
         .publisher = p->s.publisher,
@@ -108,7 +113,7 @@ static void plane_init(struct plane_fixture *p)
         .store = p->store,
     };
     struct core_callbacks callbacks = {.arg = p, .probe = on_probe, .changed = on_changed, .is_stalled = is_stalled};
-    assert_int_equal(core_new(&deps, &callbacks, &p->core), 0);
+    p->core = core_new(&deps, &callbacks);
     core_add_reply_handler(p->core, on_reply, p);
 }
 
@@ -148,11 +153,10 @@ static void feed(struct plane_fixture *p, struct event ev)
 }
 
 /* Registers three instances: a, b and c (with a check). Renews and drains a, then deregisters and re-registers a. */
-static void scenario(struct plane_fixture *p, void (*inject_failure)(unsigned), unsigned n)
+static void scenario(struct plane_fixture *p)
 {
     struct instance_spec *a = make_spec("a", "10.0.0.1", 5000, NULL), *b = make_spec("b", "10.0.0.2", 2000, NULL),
                          *c = make_spec("c", "10.0.0.3", 60000, "tcp://:80 interval=1s");
-    inject_failure(n);
     feed(p, (struct event){.type = EVENT_REGISTER, .request = 1, .service = "web", .u.reg = {.spec = a}});
     run_iterations(p, 1);
     feed(p, (struct event){.type = EVENT_REGISTER, .request = 2, .service = "web", .u.reg = {.spec = b}});
@@ -172,7 +176,7 @@ static void scenario(struct plane_fixture *p, void (*inject_failure)(unsigned), 
 
 static void check(struct plane_fixture *p)
 {
-    run_iterations(p, 10); /* Let the core recover now that allocations succeed. */
+    run_iterations(p, 10);
     for (unsigned i = 1; i <= 8; i++)
         assert_int_equal(p->replies[i], 1);
     assert_int_equal(count_addresses(p), count_served(p));
@@ -180,8 +184,8 @@ static void check(struct plane_fixture *p)
     assert_int_equal(count_served(p), 0);
     assert_int_equal(count_addresses(p), 0);
     const struct service *s = registry_service(p->s.registry, "web");
-    assert_int_equal(s != NULL ? s->n_registered : 0, p->code[3] == 0 ? 1 : 0);
-    assert_int_equal(p->n_probes > 0, p->code[3] == 0);
+    assert_int_equal(s != NULL ? s->n_registered : 0, 1);
+    assert_true(p->n_probes > 0);
 }
 
 static void acknowledged_write_is_visible(void **state)
@@ -211,32 +215,18 @@ static void acknowledged_write_is_visible(void **state)
     plane_fini(&p);
 }
 
-static void core_recovers_from_single_allocation_failure(void **state)
+static void replies_wait_while_publishing_is_stalled(void **state)
 {
-    bool was_injected = true;
-    unsigned n = 0;
-    for (; was_injected; n++) {
-        struct plane_fixture p;
-        plane_init(&p);
-        scenario(&p, heap_fail_at, n);
-        was_injected = heap_reset();
-        check(&p);
-        plane_fini(&p);
-    }
-    assert_true(n > 20);
-}
-
-static void core_recovers_from_sustained_allocation_failure(void **state)
-{
-    bool was_injected = true;
-    for (unsigned n = 0; was_injected; n++) {
-        struct plane_fixture p;
-        plane_init(&p);
-        scenario(&p, heap_fail_from, n);
-        was_injected = heap_reset();
-        check(&p);
-        plane_fini(&p);
-    }
+    struct plane_fixture p;
+    plane_init(&p);
+    is_publishing_stalled = true;
+    scenario(&p);
+    is_publishing_stalled = false;
+    for (unsigned i = 1; i <= 8; i++)
+        assert_int_equal(p.replies[i], 0);
+    assert_true(core_next_ms(p.core) > p.s.now_ms);
+    check(&p);
+    plane_fini(&p);
 }
 
 /* ── single requests ── */
@@ -268,12 +258,6 @@ static int teardown(void **state)
 {
     plane_fini(&plane);
     return 0;
-}
-
-static void start_over(void)
-{
-    teardown(NULL);
-    setup(NULL);
 }
 
 static void count_reply(void *arg, const struct effect *reply)
@@ -361,33 +345,14 @@ static void leases_expire_although_the_store_has_a_backlog(void **state)
     assert_int_equal(count_addresses(&plane), 0);
 }
 
-/* A step of the registry needs memory only if the pending replies leave no room for its effects. */
-static void queue_replies(unsigned n)
-{
-    static unsigned n_replies;
-    uint64_t tag = core_add_reply_handler(plane.core, count_reply, &n_replies);
-    for (uint64_t i = 1; i <= n; i++)
-        feed(&plane, (struct event){.type = EVENT_RENEW, .request = tag | i, .service = "web", .id = "unknown"});
-}
-
 /* A request would otherwise be decided on stale state. */
-static void request_waits_for_the_updates_of_a_shared_store_or_fails(void **state)
+static void updates_of_a_shared_store_precede_requests(void **state)
 {
-    for (unsigned n = 0; n < PENDING_MAX; n++) {
-        start_over();
-        plane.vtable.is_shared = true;
-        struct loop_time t = plane_time(&plane);
-        submit_registration(2, "b", "10.0.0.2");
-        queue_replies(n);
-        heap_fail_at(0);
-        core_begin(plane.core, &t);
-        bool was_injected = heap_reset();
-        bool is_current = count_served(&plane) == 2;
-        assert_true(is_current || was_injected);
-        submit_renewal(3);
-        run_iterations(&plane, 2);
-        assert_int_equal(plane.code[3], is_current ? 0 : ERR_UNAVAILABLE);
-    }
+    plane.vtable.is_shared = true;
+    struct loop_time t = plane_time(&plane);
+    submit_registration(2, "b", "10.0.0.2");
+    core_begin(plane.core, &t);
+    assert_int_equal(count_served(&plane), 2);
 }
 
 static void restored_instance_is_served_but_no_news_for_watchers(void **state)
@@ -430,15 +395,14 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(acknowledged_write_is_visible),
-        cmocka_unit_test(core_recovers_from_single_allocation_failure),
-        cmocka_unit_test(core_recovers_from_sustained_allocation_failure),
+        cmocka_unit_test(replies_wait_while_publishing_is_stalled),
         cmocka_unit_test_setup_teardown(burst_is_answered_in_one_iteration_by_the_handler_of_its_tag, setup, teardown),
         cmocka_unit_test_setup_teardown(writes_per_iteration_are_limited_and_all_complete, setup, teardown),
         cmocka_unit_test_setup_teardown(request_from_a_reply_handler_is_answered_without_delay, setup, teardown),
         cmocka_unit_test_setup_teardown(rejected_write_fails_only_its_own_request, setup, teardown),
         cmocka_unit_test_setup_teardown(stalled_iteration_fails_its_replies, setup, teardown),
         cmocka_unit_test_setup_teardown(leases_expire_although_the_store_has_a_backlog, setup, teardown),
-        cmocka_unit_test_setup_teardown(request_waits_for_the_updates_of_a_shared_store_or_fails, setup, teardown),
+        cmocka_unit_test_setup_teardown(updates_of_a_shared_store_precede_requests, setup, teardown),
         cmocka_unit_test_setup_teardown(restored_instance_is_served_but_no_news_for_watchers, setup, teardown),
         cmocka_unit_test_setup_teardown(quiet_change_is_served_and_a_gap_wakes_the_watchers, setup, teardown),
     };

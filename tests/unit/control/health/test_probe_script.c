@@ -400,59 +400,26 @@ static void script_runs_as_configured_user(void **state)
     fixture_expect(&f->probes, script("who"), CHECK_PASSING, expected);
 }
 
-/* ── allocation failures ── */
+/* ── lifecycle ── */
 
-static void prober_new_handles_allocation_failure(void **state)
+static void prober_frees_its_memory(void **state)
 {
     struct fixture *f = *state;
     add_script(f, "ok", "exit 0");
     long live = heap_live();
-    unsigned n = 0;
-    for (;; n++) {
-        struct prober_options o = {
-            .loop = f->probes.loop, .ca_file = "/dev/null", .scripts = f->scripts, .n_scripts = f->n};
-        struct prober *p = NULL;
-        struct err e;
-        heap_fail_at(n);
-        int rc = prober_new(&o, &p, &e);
-        if (!heap_reset()) {
-            assert_int_equal(rc, 0);
-            prober_free(p);
-            break;
-        }
-        assert_int_equal(rc, ERR_NOMEM);
-        assert_int_equal(heap_live(), live);
-    }
+    struct prober_options o = {
+        .loop = f->probes.loop, .ca_file = "/dev/null", .scripts = f->scripts, .n_scripts = f->n};
+    struct prober *p = NULL;
+    assert_int_equal(prober_new(&o, &p, NULL), 0);
+    prober_free(p);
     assert_int_equal(heap_live(), live);
-    assert_true(n >= 6);
-}
 
-static void prober_start_handles_allocation_failure(void **state)
-{
-    struct fixture *f = *state;
-    add_script(f, "ok", "exit 0");
-    struct check_spec specs[] = {
-        script("ok"), script("nobody"), {.type = CHECK_TCP, .text = "tcp://", .host = "", .timeout_ms = 100}};
-    for (size_t i = 0; i < sizeof(specs) / sizeof(specs[0]); i++) {
-        long live = heap_live(),
-             /* The first network probe of a target allocates a libcurl shard, which outlives the probe. */
-            n_shards = specs[i].type == CHECK_TCP;
-        struct probe_job job = {
-            .probe = 1, .check_spec = &specs[i], .spec = f->probes.spec, .service = "web", .id = "w1"};
-        struct err e;
-        unsigned n = 0;
-        for (;; n++) {
-            heap_fail_at(n);
-            int rc = prober_start(f->probes.prober, &job, &e);
-            if (!heap_reset())
-                break;
-            assert_int_equal(rc, ERR_NOMEM);
-            assert_in_range(heap_live(), live, live + n_shards);
-        }
-        assert_true(n >= 1);
-        fixture_wait(&f->probes, 1); /* Wait for the probe that finally started. */
-    }
-    assert_int_equal(f->probes.n, 3); /* The failed attempts produced no results. */
+    struct config_script rejected = f->scripts[0];
+    rejected.user = (char[]){"no such user"};
+    o.scripts = &rejected;
+    o.n_scripts = 1;
+    assert_int_equal(prober_new(&o, &p, NULL), ERR_BADARG);
+    assert_int_equal(heap_live(), live);
 }
 
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -479,8 +446,7 @@ int main(void)
         TEST(prober_free_kills_scripts),
         TEST(unknown_user_is_rejected),
         TEST(script_runs_as_configured_user),
-        TEST(prober_new_handles_allocation_failure),
-        TEST(prober_start_handles_allocation_failure),
+        TEST(prober_frees_its_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

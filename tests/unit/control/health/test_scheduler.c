@@ -9,7 +9,6 @@
 
 #include "base/must.h"
 #include "control/health/scheduler.h"
-#include "tests/lib/c/heap.h"
 #include "tests/lib/c/sample_result.h"
 
 #define BATCH 64
@@ -20,8 +19,6 @@ static struct fixture {
     struct registry_options options;
     uint64_t now_ms;
     const char *service, *author; /* Of the instances that put_at registers. */
-    bool drops_effects;           /* If set, registry effects are not passed to the scheduler. */
-    int effect_rc;                /* Result of the last health_effect() call. */
 } f;
 
 static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
@@ -40,8 +37,8 @@ static void start(uint32_t max_probes)
         .max_instances = 20000,
         .expiry_slice = 1000,
     };
-    assert_int_equal(registry_new(&f.options, &policy, 1, 7, f.now_ms, &f.registry), 0);
-    assert_int_equal(health_new(max_probes, 42, f.now_ms, &f.health), 0);
+    f.registry = registry_new(&f.options, &policy, 1, 7, f.now_ms);
+    f.health = health_new(max_probes, 42, f.now_ms);
 }
 
 static int teardown(void **state)
@@ -58,15 +55,14 @@ static void apply_effects(struct effects *x)
     for (size_t i = 0; i < x->n; i++) {
         if (x->items[i].type == EFFECT_REPLY && x->items[i].u.reply.code != 0)
             fail_msg("%s", x->items[i].u.reply.text);
-        if (!f.drops_effects)
-            f.effect_rc = health_effect(f.health, &x->items[i], f.now_ms);
+        health_effect(f.health, &x->items[i], f.now_ms);
         if (x->items[i].type != EFFECT_PERSIST)
             continue;
         const struct store_update update = {.kind = UPDATE_DONE, .ticket = x->items[i].u.persist.ticket};
         struct event done = {.type = EVENT_STORE, .u.update = &update};
         struct effects after;
         effects_init(&after);
-        assert_int_equal(registry_step(f.registry, &done, f.now_ms, &after), 0);
+        registry_step(f.registry, &done, f.now_ms, &after);
         apply_effects(&after);
         effects_fini(&after);
     }
@@ -76,7 +72,7 @@ static void feed(const struct event *ev)
 {
     struct effects x;
     effects_init(&x);
-    assert_int_equal(registry_step(f.registry, ev, f.now_ms, &x), 0);
+    registry_step(f.registry, ev, f.now_ms, &x);
     apply_effects(&x);
     effects_fini(&x);
 }
@@ -461,54 +457,6 @@ static void unstarted_probe_produces_no_event(void **state)
     health_counts(f.health, &counts);
     assert_int_equal(counts.failed, 1);
     assert_int_equal(counts.started, 2);
-}
-
-static void resync_handles_allocation_failure(void **state)
-{
-    start(10);
-    f.drops_effects = true;
-    put("a", "tcp:// interval=10s");
-    f.drops_effects = false;
-    heap_fail_at(0);
-    assert_int_equal(health_resync(f.health, f.registry), ERR_NOMEM);
-    assert_true(heap_reset());
-    assert_null(due());
-    assert_int_equal(health_resync(f.health, f.registry), 0);
-    assert_int_equal(health_resync(f.health, f.registry), 0); /* Resyncing is idempotent. */
-    uint64_t probe = must_start();
-    assert_int_equal(health_resync(f.health, f.registry), 0);
-    assert_true(done(probe));
-}
-
-static void probe_is_retried_after_allocation_failure(void **state)
-{
-    start(10);
-    put("a", "tcp:// interval=10s");
-    heap_fail_at(0);
-    assert_null(due());
-    assert_true(heap_reset());
-    assert_in_range(health_next_ms(f.health), f.now_ms + 1, f.now_ms + 1000);
-    uint64_t probe;
-    assert_true(wait_due(1000, &probe) > 0);
-    assert_true(done(probe));
-}
-
-static void constructor_handles_allocation_failure(void **state)
-{
-    long before = heap_live();
-    unsigned n = 0;
-    for (;; n++) {
-        struct health *h = NULL;
-        heap_fail_at(n);
-        int rc = health_new(10, 1, 0, &h);
-        if (!heap_reset()) {
-            health_free(h);
-            break;
-        }
-        assert_int_equal(rc, ERR_NOMEM);
-    }
-    assert_true(n > 0);
-    assert_int_equal(heap_live(), before);
 }
 
 /* Runs 10,000 checks with a 10 s interval for one minute. Each probe takes 20 ms and at most 256 run concurrently. No
@@ -1072,9 +1020,6 @@ int main(void)
         TEST(draining_is_still_checked),
         TEST(service_check_follows_reloads),
         TEST(unstarted_probe_produces_no_event),
-        TEST(resync_handles_allocation_failure),
-        TEST(probe_is_retried_after_allocation_failure),
-        cmocka_unit_test(constructor_handles_allocation_failure),
         TEST(ten_thousand_checks_run_on_time),
         TEST(new_checks_are_paced),
         TEST(due_checks_are_handled_in_batches),

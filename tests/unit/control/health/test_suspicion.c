@@ -68,7 +68,8 @@ static int set_up(void **state)
     registry_fixture_init(&f);
     f.change = on_change;
     n_raised = 0;
-    return suspicions_new(1, true, &suspicions);
+    suspicions = suspicions_new(1, true);
+    return 0;
 }
 
 static int tear_down(void **state)

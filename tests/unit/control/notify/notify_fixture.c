@@ -7,7 +7,6 @@
 #include "base/must.h"
 #include "platform/config/option.h"
 #include "tests/lib/c/config_text.h"
-#include "tests/lib/c/heap.h"
 
 #define STEP_MS   100
 #define DELAY_MS  100 /* Time from sending a message until its outcome is reported. */
@@ -105,10 +104,8 @@ static void on_send(void *arg, const struct config_notify *to, const struct noti
     node->deliveries[i].id = m->id;
     node->deliveries[i].done_ms = node->fixture->dns.now_ms + DELAY_MS;
     node->deliveries[i].is_lost = is_down(node->fixture, m->notifier);
-    heap_suspend();
     if (!node->deliveries[i].is_lost)
         receive(node->fixture, m);
-    heap_resume();
     (void)step(node);
 }
 
@@ -119,9 +116,7 @@ static void on_store(void *arg, const char *key, const void *value, size_t len)
     bool is_shared = strncmp(key, NOTIFY_SILENCE_KEY, strlen(NOTIFY_SILENCE_KEY)) == 0;
     if (!step(node))
         return;
-    heap_suspend();
     must(kv_set(&f->kv, key, value, len) == 0 && len <= NOTIFY_VALUE_MAX);
-    heap_resume();
     f->n_writes++;
     for (size_t i = 0; is_shared && i < f->n_nodes; i++)
         if (&f->nodes[i] != node && f->nodes[i].notify != NULL)
@@ -143,11 +138,7 @@ static void on_change(void *arg, const struct registry_change *x)
 {
     struct notify_fixture *f = arg;
     for (size_t i = 0; i < f->n_nodes; i++) {
-        if (f->fail_change_at != 0)
-            heap_fail_at(f->fail_change_at - 1);
         alert_tracker_change(f->nodes[i].events, x, notify_now(f).wall_us);
-        if (f->fail_change_at != 0)
-            f->has_failed = heap_reset() || f->has_failed;
         f->nodes[i].needs_tick = true;
     }
 }
@@ -160,9 +151,9 @@ static void make_node(struct notify_fixture *f, struct notify_node *node)
     *node = (struct notify_node){.fixture = f};
     const struct notify_callbacks callbacks = {
         .arg = node, .send = on_send, .save = on_store, .submit = ignore_event, .minute = on_minute};
-    must(alert_tracker_new(100, 7, f->dns.registry, &node->events) == 0);
+    node->events = alert_tracker_new(100, 7, f->dns.registry);
     snprintf(node->name, sizeof(node->name), "n%d", (int)(node - f->nodes));
-    must(notify_new(&callbacks, node->events, node->name, &node->notify) == 0);
+    node->notify = notify_new(&callbacks, node->events, node->name);
     notify_configure(node->notify, notify_config(f->config), notify_config_count(f->config), &t);
 }
 

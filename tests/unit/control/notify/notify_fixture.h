@@ -59,8 +59,6 @@ struct notify_fixture {
     unsigned minute;         /* Time of day at the start of the test, in minutes. */
     unsigned steps, kill_at; /* Steps so far, and the step at which the node is killed (0 for never). */
     uint64_t died_ms;        /* Virtual time at which the node was killed. */
-    unsigned fail_change_at; /* If nonzero, the n-th allocation in each alert_tracker_change() call fails. */
-    bool has_failed;         /* At least one injected allocation failure has occurred. */
 };
 
 /* Creates `n_nodes` nodes with node 0 as the leader. Aborts on failure. */

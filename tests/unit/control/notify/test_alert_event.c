@@ -9,7 +9,6 @@
 #include <cmocka.h>
 
 #include "control/notify/alerts.h"
-#include "tests/lib/c/heap.h"
 #include "tests/unit/control/notify/notify_fixture.h"
 
 #define SECOND    1000
@@ -166,7 +165,7 @@ static void copy_history(const struct alert_tracker *from, struct alert_tracker 
 static struct alert_tracker *stop_server(void)
 {
     struct alert_tracker *saved;
-    assert_int_equal(alert_tracker_new(100, 1, f.dns.registry, &saved), 0);
+    saved = alert_tracker_new(100, 1, f.dns.registry);
     copy_history(tracker(), saved);
     skip_events();
     return saved;
@@ -339,59 +338,6 @@ static void alerts_are_bounded(void **state)
     assert_int_equal(table->by_key.len, ALERTS_MAX);
     assert_null(alerts_find(table, NULL, "s3"));
     assert_non_null(alerts_find(table, NULL, "new"));
-}
-
-/* Fails each allocation in turn while an instance registers, fails and recovers. Reconciling with the registry must
- * then resolve any leftover alerts. */
-static void alerts_recover_from_allocation_failure(void **state)
-{
-    struct alert_table *table = alert_tracker_table(f.nodes[0].events);
-    f.fail_change_at = 0;
-    do {
-        f.fail_change_at++;
-        f.has_failed = false;
-        notify_add(&f, "web", "a", 0);
-        dns_fixture_report(&f.dns, "web", "a", CHECK_CRITICAL);
-        dns_fixture_report(&f.dns, "web", "a", CHECK_PASSING);
-        alert_tracker_verify(f.nodes[0].events, true, 5);
-        for (struct alert *p = alerts_next(table, NULL); p != NULL; p = alerts_next(table, p))
-            assert_false(alert_is_active(p));
-        dns_fixture_remove(&f.dns, "web", "a");
-    } while (f.has_failed);
-    assert_in_range(f.fail_change_at, 3, 20);
-    assert_true(table->dropped[ALERT_CRITICAL] > 0);
-}
-
-static void tracker_creation_survives_allocation_failure(void **state)
-{
-    long n_blocks = heap_live();
-    for (unsigned n = 0;; n++) {
-        struct alert_tracker *created = NULL;
-        heap_fail_at(n);
-        int rc = alert_tracker_new(10, 1, f.dns.registry, &created);
-        bool has_failed = heap_reset();
-        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
-        alert_tracker_free(created);
-        assert_int_equal(heap_live(), n_blocks);
-        if (!has_failed)
-            return;
-    }
-}
-
-static void first_alert_is_stored_or_counted_as_dropped(void **state)
-{
-    notify_add(&f, "web", "a", 0);
-    notify_add(&f, "web", "b", 0);
-    do {
-        notify_restart(&f, 0);
-        f.fail_change_at++;
-        f.has_failed = false;
-        report("a", CHECK_CRITICAL);
-        assert_int_equal(alert_tracker_table(tracker())->dropped[ALERT_CRITICAL], !is_active("web", "a"));
-        bool has_failed = f.has_failed;
-        report("a", CHECK_PASSING);
-        f.has_failed = has_failed;
-    } while (f.has_failed);
 }
 
 /* ── what an event says ── */
@@ -1037,19 +983,6 @@ static void saved_alert_about_the_server_ends_unless_it_is_reported_again(void *
     expect_after(0, "");
 }
 
-static void restoring_an_alert_survives_allocation_failure(void **state)
-{
-    long n_blocks = heap_live();
-    for (unsigned n = 0;; n++) {
-        heap_fail_at(n);
-        const struct alert *alert = restore("a", ALERT_CRITICAL, 1, "");
-        if (!heap_reset())
-            return;
-        assert_null(alert);
-        assert_int_equal(heap_live(), n_blocks);
-    }
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1063,9 +996,6 @@ int main(void)
         TEST(conditions_are_reported_once),
         TEST(history_is_bounded),
         TEST(alerts_are_bounded),
-        TEST(alerts_recover_from_allocation_failure),
-        TEST(tracker_creation_survives_allocation_failure),
-        TEST(first_alert_is_stored_or_counted_as_dropped),
         TEST(event_numbers_follow_the_revision),
         TEST(recovery_is_numbered_above_a_restored_alert),
         TEST(alert_that_is_raised_again_has_a_new_start_and_severity),
@@ -1111,7 +1041,6 @@ int main(void)
         TEST(saved_alert_gets_the_spec_of_an_instance_that_registers_later),
         TEST(newest_saved_copy_of_an_alert_wins),
         TEST(saved_alert_about_the_server_ends_unless_it_is_reported_again),
-        TEST(restoring_an_alert_survives_allocation_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -11,7 +11,6 @@
 
 #include "control/notify/history.h"
 #include "model/registry/kv.h"
-#include "tests/lib/c/heap.h"
 
 #define CAP 2000
 
@@ -40,7 +39,7 @@ static int load_value(void *arg, const char *key, const void *value, size_t len)
 static void start_process(void)
 {
     const struct history_callbacks callbacks = {.save = on_store};
-    assert_int_equal(alert_tracker_new(CAP, 1, registry, &events), 0);
+    events = alert_tracker_new(CAP, 1, registry);
     history_init(&history, events, &callbacks);
     (void)kv_each(&kv, load_value, NULL);
 }
@@ -50,9 +49,8 @@ static int setup(void **state)
     now = (struct loop_time){.mono_ms = 5000, .wall_us = 1700000000000000};
     writes = 0;
     kv_init(&kv);
-    assert_int_equal(registry_new(&(struct registry_options){.max_instances = 1}, &(struct service_policy){.ttl_s = 5},
-                                  1, 7, 0, &registry),
-                     0);
+    registry =
+        registry_new(&(struct registry_options){.max_instances = 1}, &(struct service_policy){.ttl_s = 5}, 1, 7, 0);
     start_process();
     return 0;
 }
@@ -165,7 +163,7 @@ static void running_node_ignores_stored_history(void **state)
     generate_events(2);
     advance(0);
     alert_tracker_free(events);
-    assert_int_equal(alert_tracker_new(CAP, 1, registry, &events), 0);
+    events = alert_tracker_new(CAP, 1, registry);
     history_init(&history, events, &(struct history_callbacks){.save = on_store});
     generate_events(1);
     (void)kv_each(&kv, load_value, NULL);
@@ -183,17 +181,6 @@ static void malformed_entries_are_skipped(void **state)
     assert_int_equal(count(), 0);
     history_load(&history, "history/0000000001", text, strlen(text));
     assert_int_equal(count(), 2);
-}
-
-static void write_is_retried_after_allocation_failure(void **state)
-{
-    generate_events(1);
-    heap_fail_from(0);
-    advance(0);
-    heap_reset();
-    assert_int_equal(writes, 0);
-    advance(1000);
-    assert_int_equal(writes, 1);
 }
 
 /* `rollcall deregister` and `rollcall cluster remove` find a lost instance by its address and its author. */
@@ -227,7 +214,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(stored_history_is_bounded, setup, teardown),
         cmocka_unit_test_setup_teardown(running_node_ignores_stored_history, setup, teardown),
         cmocka_unit_test_setup_teardown(malformed_entries_are_skipped, setup, teardown),
-        cmocka_unit_test_setup_teardown(write_is_retried_after_allocation_failure, setup, teardown),
         cmocka_unit_test_setup_teardown(lost_instance_keeps_its_address_and_author, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

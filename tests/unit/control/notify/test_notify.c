@@ -11,7 +11,6 @@
 
 #include "control/notify/alerts.h"
 #include "control/notify/text.h"
-#include "tests/lib/c/heap.h"
 #include "tests/unit/control/notify/notify_fixture.h"
 
 #define MINUTE 60000
@@ -427,25 +426,6 @@ static void reload_adds_and_removes_notifiers(void **state)
     notify_fixture_fini(&f);
 }
 
-static void delivery_survives_allocation_failure(void **state)
-{
-    for (unsigned k = 0;; k++) {
-        setup(OPS);
-        set_critical("web", "a");
-        notify_advance(&f, 9800);
-        struct loop_time t = notify_now(&f);
-        t.mono_ms += 1000;
-        heap_fail_at(k);
-        notify_tick(f.nodes[0].notify, &t);
-        bool has_failed = heap_reset();
-        notify_advance(&f, MINUTE);
-        assert_non_null(strstr(notify_log(&f), "ops: critical web/a\n"));
-        notify_fixture_fini(&f);
-        if (!has_failed)
-            break;
-    }
-}
-
 /* ── dead hosts ── */
 
 #define NOTIFIER(name, options) "[notify " name "]\ntype = syslog\n" options "\n"
@@ -649,7 +629,6 @@ int main(void)
         cmocka_unit_test(quiet_hours_delay_non_critical_events),
         cmocka_unit_test(silence_delays_notifications),
         cmocka_unit_test(reload_adds_and_removes_notifiers),
-        cmocka_unit_test(delivery_survives_allocation_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -58,7 +58,7 @@ static int setup(void **state)
     static const struct notify_callbacks callbacks = {.save = on_save, .submit = submit, .log_silence = on_log};
     notify_fixture_init(&f, 1, "");
     notify_free(f.nodes[0].notify);
-    assert_int_equal(notify_new(&callbacks, f.nodes[0].events, "n0", &notify), 0);
+    notify = notify_new(&callbacks, f.nodes[0].events, "n0");
     f.nodes[0].notify = notify;
     notify_join_cluster(notify);
     const struct access_sources sources = {.path = "tokens", .text = TOKENS, .len = strlen(TOKENS)};

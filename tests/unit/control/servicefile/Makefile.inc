@@ -5,5 +5,3 @@ unit_tests += \
 
 tests_unit_control_servicefile_test_memory_SOURCES = tests/unit/control/servicefile/test_memory.c $(heap)
 tests_unit_control_servicefile_test_memory_LDFLAGS = $(WRAP_HEAP)
-tests_unit_control_servicefile_test_reconcile_SOURCES = tests/unit/control/servicefile/test_reconcile.c $(heap)
-tests_unit_control_servicefile_test_reconcile_LDFLAGS = $(WRAP_HEAP)

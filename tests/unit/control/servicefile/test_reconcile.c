@@ -11,7 +11,6 @@
 #include <string.h>
 
 #include "control/servicefile/reconcile.h"
-#include "tests/lib/c/heap.h"
 
 static const struct spec_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
 
@@ -21,20 +20,12 @@ struct fixture {
     char rejected[64];    /* The sink rejects instances of this service. */
     char unblocker[64];   /* Adding an instance of this service ends the rejection. */
     const char *names[8]; /* Names of the files that still exist, for static_set_prune(). */
-    unsigned fail_at;     /* If nonzero, the n-th call of the sink fails with ERR_NOMEM. */
     unsigned n_steps;     /* Steps of the latest apply(). */
 };
-
-static int no_memory(struct fixture *f)
-{
-    return f->fail_at > 0 && --f->fail_at == 0 ? ERR_NOMEM : 0;
-}
 
 static int on_add(void *arg, const struct service_file_item *item, const char *file, struct err *e)
 {
     struct fixture *f = arg;
-    if (no_memory(f) != 0)
-        return ERR_NOMEM;
     if (strcmp(item->service, f->rejected) == 0)
         return err_set(e, ERR_BADARG, "cannot be");
     if (strcmp(item->service, f->unblocker) == 0)
@@ -43,13 +34,10 @@ static int on_add(void *arg, const struct service_file_item *item, const char *f
     return 0;
 }
 
-static int on_remove(void *arg, const char *service, const char *id)
+static void on_remove(void *arg, const char *service, const char *id)
 {
     struct fixture *f = arg;
-    if (no_memory(f) != 0)
-        return ERR_NOMEM;
     buf_printf(&f->out, "-%s/%s ", service, id);
-    return 0;
 }
 
 static void on_report(void *arg, const char *text)
@@ -72,17 +60,15 @@ static void on_file_removed(void *arg, const char *name)
 }
 
 /* Sets the contents of file `name`. `items` lists its instances, as in "web/a:80 web/b:81". */
-static int put(struct fixture *f, const char *name, const char *items)
+static void put(struct fixture *f, const char *name, const char *items)
 {
     struct buf text;
     struct service_file content;
     struct err e;
-    bool is_new;
     char service[32], id[32];
     unsigned port;
     int len;
     const struct service_file_options o = {.label = name, .limits = &limits};
-    heap_suspend();
     buf_init(&text, 0);
     buf_puts(&text, "{\"services\": [");
     for (const char *at = items; sscanf(at, " %31[^/]/%31[^:]:%u%n", service, id, &port, &len) == 3; at += len)
@@ -92,23 +78,21 @@ static int put(struct fixture *f, const char *name, const char *items)
     int rc = service_file_parse(buf_cstr(&text), text.len, &o, &content, NULL, &e);
     assert_int_equal(rc, 0);
     buf_fini(&text);
-    heap_resume();
-    return static_set_put(f->p, name, 1, &content, &is_new);
+    static_set_put(f->p, name, 1, &content);
 }
 
-static int apply(struct fixture *f)
+static void apply(struct fixture *f)
 {
     const struct static_sink sink = {.arg = f, .add = on_add, .remove = on_remove, .report = on_report};
-    if (static_set_plan(f->p, &sink) != 0)
-        return ERR_NOMEM;
+    static_set_plan(f->p, &sink);
     for (f->n_steps = 1; static_set_step(f->p, &sink);)
         f->n_steps++;
-    return static_set_finish(f->p);
+    static_set_finish(f->p);
 }
 
 static void expect(struct fixture *f, const char *expected)
 {
-    assert_int_equal(apply(f), 0);
+    apply(f);
     assert_string_equal(buf_cstr(&f->out), expected);
     buf_reset(&f->out);
 }
@@ -132,7 +116,7 @@ static int setup(void **state)
     struct fixture *f = calloc(1, sizeof(*f));
     assert_non_null(f);
     buf_init(&f->out, 0);
-    assert_int_equal(static_set_new(&f->p), 0);
+    f->p = static_set_new();
     *state = f;
     return 0;
 }
@@ -146,18 +130,16 @@ static int teardown(void **state)
     return 0;
 }
 
-#define PUT(name, items) assert_int_equal(put(f, name, items), 0)
-
 static void only_differences_are_applied(void **state)
 {
     struct fixture *f = *state;
-    PUT("w.json", "web/a:80 web/b:80");
+    put(f, "w.json", "web/a:80 web/b:80");
     expect(f, "+web/a:80(w.json) +web/b:80(w.json) ");
     expect(f, "");
-    PUT("w.json", "web/b:81 web/c:80 Web/D:80");
+    put(f, "w.json", "web/b:81 web/c:80 Web/D:80");
     expect(f, "-web/a +web/b:81(w.json) +web/c:80(w.json) +Web/D:80(w.json) ");
     expect_counts(f, 1, 0, 3);
-    PUT("w.json", "web/c:80 WEB/D:80");
+    put(f, "w.json", "web/c:80 WEB/D:80");
     expect(f, "-web/b ");
     drop(f);
     expect(f, "gone:w.json -web/c -WEB/D ");
@@ -167,9 +149,9 @@ static void only_differences_are_applied(void **state)
 static void renamed_file_keeps_its_instances(void **state)
 {
     struct fixture *f = *state;
-    PUT("b.json", "web/a:80");
+    put(f, "b.json", "web/a:80");
     expect(f, "+web/a:80(b.json) ");
-    PUT("a.json", "web/a:80");
+    put(f, "a.json", "web/a:80");
     f->names[0] = "a.json";
     drop(f);
     expect(f, "gone:b.json +web/a:80(a.json) ");
@@ -179,9 +161,9 @@ static void renamed_file_keeps_its_instances(void **state)
 static void first_file_by_name_wins_duplicate(void **state)
 {
     struct fixture *f = *state;
-    PUT("b.json", "web/a:80 web/b:80");
+    put(f, "b.json", "web/a:80 web/b:80");
     expect(f, "+web/a:80(b.json) +web/b:80(b.json) ");
-    PUT("a.json", "db/x:1 web/a:90");
+    put(f, "a.json", "db/x:1 web/a:90");
     expect(f, "!b.json:1: instance \"a\" of service \"web\" is already defined in a.json:2, which takes precedence "
               "+db/x:1(a.json) +web/a:90(a.json) ");
     expect_counts(f, 2, 1, 3);
@@ -194,18 +176,18 @@ static void first_file_by_name_wins_duplicate(void **state)
 static void invalid_file_keeps_last_good_contents(void **state)
 {
     struct fixture *f = *state;
-    PUT("w.json", "web/a:80");
+    put(f, "w.json", "web/a:80");
     expect(f, "+web/a:80(w.json) ");
     assert_true(static_set_is_unchanged(f->p, "w.json", 1));
-    assert_int_equal(static_set_invalidate(f->p, "w.json", 2), 0);
+    static_set_invalidate(f->p, "w.json", 2);
     assert_true(static_set_is_unchanged(f->p, "w.json", 2));
     assert_int_equal(static_set_n_defined(f->p, "w.json"), 1);
     expect(f, "");
     expect_counts(f, 1, 1, 1);
-    PUT("w.json", "");
+    put(f, "w.json", "");
     expect(f, "-web/a ");
     expect_counts(f, 1, 0, 0);
-    assert_int_equal(static_set_invalidate(f->p, "new.json", 3), 0);
+    static_set_invalidate(f->p, "new.json", 3);
     assert_int_equal(static_set_n_defined(f->p, "new.json"), 0);
     expect_counts(f, 2, 1, 0);
     drop(f);
@@ -216,7 +198,7 @@ static void invalid_file_keeps_last_good_contents(void **state)
 static void rejected_instance_is_retried(void **state)
 {
     struct fixture *f = *state;
-    PUT("w.json", "api/a:80 web/a:80");
+    put(f, "w.json", "api/a:80 web/a:80");
     strcpy(f->rejected, "web");
     expect(f, "+api/a:80(w.json) !w.json:2: cannot be ");
     expect_counts(f, 1, 1, 1);
@@ -225,7 +207,7 @@ static void rejected_instance_is_retried(void **state)
     expect_counts(f, 1, 0, 2);
     /* If an update is rejected, the instance keeps its previous definition. */
     strcpy(f->rejected, "web");
-    PUT("w.json", "api/a:80 web/a:81");
+    put(f, "w.json", "api/a:80 web/a:81");
     expect(f, "!w.json:2: cannot be ");
     expect_counts(f, 1, 1, 2);
     drop(f);
@@ -237,7 +219,7 @@ static void conflict_is_resolved_within_one_apply(void **state)
     struct fixture *f = *state;
     strcpy(f->rejected, "api");
     strcpy(f->unblocker, "web");
-    PUT("w.json", "api/a:80 web/a:80");
+    put(f, "w.json", "api/a:80 web/a:80");
     expect(f, "+web/a:80(w.json) +api/a:80(w.json) ");
     expect_counts(f, 1, 0, 2);
 }
@@ -245,45 +227,14 @@ static void conflict_is_resolved_within_one_apply(void **state)
 static void deleted_file_is_not_a_fallback(void **state)
 {
     struct fixture *f = *state;
-    PUT("a.json", "web/a:80");
+    put(f, "a.json", "web/a:80");
     expect(f, "+web/a:80(a.json) ");
-    PUT("b.json", "web/a:81");
+    put(f, "b.json", "web/a:81");
     strcpy(f->rejected, "web");
     f->names[0] = "b.json";
     drop(f);
     expect(f, "gone:a.json !b.json:1: cannot be -web/a ");
     expect_counts(f, 1, 1, 0);
-}
-
-/* After any allocation failure, a retry reaches the same result as a run without failures. */
-static void apply_recovers_from_allocation_failure(void **state)
-{
-    struct fixture *f = *state;
-    for (unsigned n = 1; n < 8; n++) {
-        PUT("w.json", "web/a:80 web/b:80 web/c:80");
-        while (apply(f) != 0)
-            ;
-        buf_reset(&f->out);
-        PUT("w.json", "web/b:81 web/d:80");
-        f->fail_at = n;
-        (void)apply(f);
-        f->fail_at = 0;
-        assert_int_equal(apply(f), 0);
-        assert_string_equal(buf_cstr(&f->out), "-web/a -web/c +web/b:81(w.json) +web/d:80(w.json) ");
-        buf_reset(&f->out);
-        expect(f, "");
-    }
-    for (unsigned n = 0;; n++) {
-        heap_fail_at(n);
-        int rc = put(f, "x.json", "db/a:1");
-        if (rc == 0)
-            rc = apply(f);
-        bool is_complete = !heap_reset();
-        assert_int_equal(rc, is_complete ? 0 : ERR_NOMEM);
-        if (is_complete)
-            break;
-    }
-    expect_counts(f, 2, 0, 3);
 }
 
 static void put_many(struct fixture *f, const char *prefix, unsigned n)
@@ -292,10 +243,10 @@ static void put_many(struct fixture *f, const char *prefix, unsigned n)
     buf_init(&items, 0);
     for (unsigned i = 0; i < n; i++)
         buf_printf(&items, "web/%s%u:80 ", prefix, i);
-    assert_int_equal(put(f, "a.json", buf_cstr(&items)), 0);
+    put(f, "a.json", buf_cstr(&items));
     buf_fini(&items);
     buf_reset(&f->out);
-    assert_int_equal(apply(f), 0);
+    apply(f);
 }
 
 static void large_update_takes_steps_and_adds_first(void **state)
@@ -323,7 +274,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(conflict_is_resolved_within_one_apply, setup, teardown),
         cmocka_unit_test_setup_teardown(deleted_file_is_not_a_fallback, setup, teardown),
         cmocka_unit_test_setup_teardown(large_update_takes_steps_and_adds_first, setup, teardown),
-        cmocka_unit_test_setup_teardown(apply_recovers_from_allocation_failure, setup, teardown),
     };
     return cmocka_run_group_tests_name("reconcile", tests, NULL, NULL);
 }

@@ -22,7 +22,6 @@
 #include "control/sync/io/consul_module.h"
 #include "platform/config/digest.h"
 #include "tests/lib/c/dns_fixture.h"
-#include "tests/lib/c/heap.h"
 #include "tests/lib/c/virtual_timers.h"
 #include "tests/lib/fakes/log.h"
 #include "tests/unit/platform/config/config_fixture.h"
@@ -216,11 +215,9 @@ static void run(uint64_t ms)
 
 /* ── the server ── */
 
-static int try_start(const char *config)
+static void start(const char *config)
 {
-    heap_suspend();
     f.config = config_accept(config);
-    heap_resume();
     const struct consul_module_deps deps = {.loop = f.loop,
                                             .main_loop = f.main_loop,
                                             .time = main_loop_time(f.main_loop),
@@ -232,18 +229,10 @@ static int try_start(const char *config)
                                             .nodes = f.nodes.self != NULL ? &f.nodes : NULL,
                                             .core = f.core};
     struct err e;
-    int rc = consul_module.load(f.config, &f.files, &e);
-    if (rc != 0)
-        return rc;
-    heap_suspend();
+    assert_int_equal(consul_module.load(f.config, &f.files, &e), 0);
     f.module = calloc(1, consul_module.size);
-    heap_resume();
-    return consul_module_start(f.module, &deps, &(struct module_settings){.config = f.config, .files = f.files}, &e);
-}
-
-static void start(const char *config)
-{
-    assert_int_equal(try_start(config), 0);
+    const struct module_settings settings = {.config = f.config, .files = f.files};
+    assert_int_equal(consul_module_start(f.module, &deps, &settings, &e), 0);
     run(0);
 }
 
@@ -264,11 +253,9 @@ static void reload(const char *config)
     struct config *previous = f.config;
     void *previous_files = f.files;
     struct err e;
-    heap_suspend();
     f.config = config_accept(config);
     f.files = NULL;
     assert_int_equal(consul_module.load(f.config, &f.files, &e), 0);
-    heap_resume();
     consul_module.reloaded(f.module, &(struct module_settings){.config = f.config, .files = f.files});
     consul_module.unload(previous_files);
     config_free(previous);
@@ -285,20 +272,20 @@ static int setup(void **state)
     f.loop = ev_loop_new(0);
     ev_set_invoke_pending_cb(f.loop, invoke_watchers);
     const struct main_loop_callbacks iteration = {.end = end_iteration, .next_ms = next_iteration_ms};
-    assert_int_equal(main_loop_new(f.loop, &iteration, &f.main_loop), 0);
+    f.main_loop = main_loop_new(f.loop, &iteration);
     f.alerting.deps.time = main_loop_time(f.main_loop);
-    assert_int_equal(alert_tracker_new(16, 1, f.dns.registry, &f.alerting.tracker), 0);
-    assert_non_null(buf_reserve(&f.log, 4096)); /* The fakes must work while allocations fail. */
+    f.alerting.tracker = alert_tracker_new(16, 1, f.dns.registry);
     f.role.is_leader = true;
     f.store = store_memory;
     f.store.submit = submit;
     f.store.is_durable = true;
     f.deps = (struct core_deps){.registry = f.dns.registry, .publisher = f.dns.publisher, .store_vtable = &f.store};
     assert_int_equal(store_memory.open(NULL, main_loop_wake, f.main_loop, &f.deps.store, &e), 0);
-    assert_int_equal(health_new(8, 1, fake_now_ms, &f.deps.health), 0);
-    assert_int_equal(changelog_new(16, registry_revision(f.dns.registry), &f.deps.changelog), 0);
+    f.deps.health = health_new(8, 1, fake_now_ms);
+    f.deps.changelog = changelog_new(16, registry_revision(f.dns.registry));
     const struct core_callbacks callbacks = {.probe = ignore_probe, .changed = ignore_changelog, .change = on_change};
-    return core_new(&f.deps, &callbacks, &f.core);
+    f.core = core_new(&f.deps, &callbacks);
+    return 0;
 }
 
 static int teardown(void **state)
@@ -369,15 +356,11 @@ static uint64_t await_request(void)
     return fake_now_ms - start_ms;
 }
 
-/* Waits until the import has closed its socket. If the socket's watcher could not be allocated, only a timer makes
- * libcurl read the response, so the clock must then move. */
+/* Waits until the import has closed its socket. */
 static void await_close(void)
 {
     while (find_client_port() != 0) {
         (void)poll(NULL, 0, NETWORK_MS);
-        settle();
-        if (find_client_port() != 0)
-            fake_now_ms = virtual_timers_next_ms();
         settle();
     }
 }
@@ -387,9 +370,7 @@ static void respond(int status, const char *header, const char *body)
 {
     struct buf response = {0};
     await_request();
-    heap_suspend();
     buf_printf(&response, "HTTP/1.1 %d Status\r\nConnection: close\r\n%s\r\n%s", status, header, body);
-    heap_resume();
     for (size_t i = 0; i < response.len; i++)
         if (response.data[i] == '\'')
             response.data[i] = '"';
@@ -977,44 +958,6 @@ static void short_outage_writes_nothing(void **state)
     assert_int_equal(f.n_writes, 1);
 }
 
-/* Whichever allocation fails, the import catches up once Consul has responded again. */
-static void import_recovers_from_a_lack_of_memory(void **state)
-{
-    bool has_failed = true;
-    for (unsigned n = 0; has_failed; n++) {
-        start_over();
-        start(consul.import);
-        list(LIST(WEB(1, "") "," WEB(3, ""), ""));
-        heap_fail_at(n);
-        list(TWO);
-        list(TWO);
-        run(5000);
-        respond(500, "", "");
-        run(6000);
-        has_failed = heap_reset();
-        run(5000);
-        assert_true(imported(1)->is_silent && imported(2)->is_silent);
-        list(TWO);
-        assert_null(imported(3));
-    }
-}
-
-static void start_and_reload_report_a_lack_of_memory(void **state)
-{
-    bool has_failed = true;
-    for (unsigned n = 0; has_failed; n++) {
-        start_over();
-        heap_fail_at(n);
-        int rc = try_start(consul.import);
-        has_failed = heap_reset();
-        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
-    }
-    heap_fail_at(0);
-    reload(consul.import);
-    assert_true(heap_reset());
-    assert_non_null(strstr(info("stalled"), "out of memory"));
-}
-
 /* ── clusters ── */
 
 static void first_live_node_that_reads_consul_writes(void **state)
@@ -1145,8 +1088,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(healthy_instances_turn_silent_after_six_seconds, setup, teardown),
         cmocka_unit_test_setup_teardown(unreadable_node_stalls_only_its_own_instances, setup, teardown),
         cmocka_unit_test_setup_teardown(short_outage_writes_nothing, setup, teardown),
-        cmocka_unit_test_setup_teardown(import_recovers_from_a_lack_of_memory, setup, teardown),
-        cmocka_unit_test_setup_teardown(start_and_reload_report_a_lack_of_memory, setup, teardown),
         cmocka_unit_test_setup_teardown(first_live_node_that_reads_consul_writes, setup, teardown),
         cmocka_unit_test_setup_teardown(node_catches_up_when_it_becomes_the_writer_again, setup, teardown),
         cmocka_unit_test_setup_teardown(outage_counts_only_if_no_node_reads_consul, setup, teardown),

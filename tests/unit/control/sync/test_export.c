@@ -10,7 +10,6 @@
 #include <string.h>
 
 #include "control/sync/export.h"
-#include "tests/lib/c/heap.h"
 #include "tests/lib/c/registry_fixture.h"
 #include "tests/lib/fakes/etcd_model.h"
 
@@ -90,7 +89,7 @@ static void add_sources(const char *form, const char *where)
     (void)snprintf(c.keys, sizeof(c.keys), "%s", where + c.is_names);
     assert_int_equal(dns_name_parse("service.local", &domain, NULL), 0);
     free(fixture.sources);
-    assert_int_equal(import_sources(&c, 1, &domain, 1, &fixture.sources, &fixture.n_sources), 0);
+    fixture.sources = import_sources(&c, 1, &domain, 1, &fixture.n_sources);
 }
 
 static void start(uint64_t seed, const char *form, const char *where)
@@ -109,7 +108,7 @@ static void start(uint64_t seed, const char *form, const char *where)
             .sources = fixture.sources, .n_sources = fixture.n_sources, .ttl_s = TTL_S, .seed = seed};
         vtimer_init(&w->tick, &fixture.time, NULL, on_tick);
         w->etcd = etcd_model_connect(fixture.etcd, NULL);
-        assert_int_equal(export_new(&o, &sink, fixture.world.registry, w->etcd, &w->export), 0);
+        w->export = export_new(&o, &sink, fixture.world.registry, w->etcd);
     }
     set_writer(0, true);
 }
@@ -349,21 +348,6 @@ static void test_writes_are_batched(void **state)
     assert_int_equal(counts(0).writes, 5000);
 }
 
-static void test_allocation_failure_is_retried(void **state)
-{
-    (void)state;
-    set_writer(0, false);
-    run(10);
-    command("register web a 10.0.0.1 80");
-    heap_fail_at(0);
-    export_tick(fixture.writers[0].export, true, fixture.time.now_us / 1000);
-    assert_true(heap_reset());
-    assert_int_equal(counts(0).keys, 0);
-    set_writer(0, true);
-    run(2000);
-    assert_string_equal(etcd_contents(), "/svc/web/rollcall-a=10.0.0.1:80");
-}
-
 static void test_new_writer_takes_over_keys(void **state)
 {
     (void)state;
@@ -552,7 +536,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_keys_follow_instances, setup, teardown),
         cmocka_unit_test_setup_teardown(test_imported_instances_are_not_exported, setup, teardown),
         cmocka_unit_test_setup_teardown(test_writes_are_batched, setup, teardown),
-        cmocka_unit_test_setup_teardown(test_allocation_failure_is_retried, setup, teardown),
         cmocka_unit_test_setup_teardown(test_new_writer_takes_over_keys, setup, teardown),
         cmocka_unit_test_setup_teardown(test_slow_takeover_loses_no_keys, setup, teardown),
         cmocka_unit_test_setup_teardown(test_export_recovers_from_outage, setup, teardown),

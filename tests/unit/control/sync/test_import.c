@@ -39,11 +39,10 @@ static const char *parse_key(const char *form, const char *where, const char *ke
     const struct config_import c = import_of(form, where);
     const struct dns_name domain = domain_of("service.local");
     const struct etcd_kv kv = {.key = key, .key_len = strlen(key), .value = value, .value_len = strlen(value)};
-    struct import_source *sources;
     struct import_instance i;
     struct err e;
     size_t n;
-    assert_int_equal(import_sources(&c, 1, &domain, 1, &sources, &n), 0);
+    struct import_source *sources = import_sources(&c, 1, &domain, 1, &n);
     assert_true(n > 0);
     int rc = import_read(&sources[0], &kv, &i, &e);
     free(sources);
@@ -155,6 +154,7 @@ struct fixture {
     struct import *import;
     char trace[4096];
     const char *rejected; /* Name of a service that the fake registry rejects, or NULL. */
+    bool is_paused;
 };
 
 static struct fixture fixture;
@@ -178,11 +178,15 @@ static int on_add(void *arg, const struct import_instance *i, const char *key, s
     return 0;
 }
 
-static int on_remove(void *arg, const struct import_instance *i)
+static void on_remove(void *arg, const struct import_instance *i)
 {
     (void)arg;
     trace_change("-", i);
-    return 0;
+}
+
+static bool is_paused(void *arg)
+{
+    return fixture.is_paused;
 }
 
 static void on_report(void *arg, const char *key, const char *reason)
@@ -245,14 +249,14 @@ static void expect(const char *trace, int line)
 
 static void start(const char *form, const char *where)
 {
-    const struct import_sink sink = {.add = on_add, .withdraw = on_remove, .report = on_report, .wake = on_wake};
+    const struct import_sink sink = {
+        .add = on_add, .withdraw = on_remove, .report = on_report, .wake = on_wake, .is_paused = is_paused};
     const struct config_import c = import_of(form, where);
     const struct dns_name domain = domain_of("service.local");
-    struct import_source *sources;
     struct import_options o = {.seed = 1};
-    assert_int_equal(import_sources(&c, 1, &domain, 1, &sources, &o.n_sources), 0);
+    struct import_source *sources = import_sources(&c, 1, &domain, 1, &o.n_sources);
     o.sources = sources;
-    assert_int_equal(import_new(&o, &sink, fixture.reader, &fixture.import), 0);
+    fixture.import = import_new(&o, &sink, fixture.reader);
     free(sources);
     vtimer_arm(&fixture.tick, 0);
     run(50);
@@ -298,6 +302,25 @@ static void test_instances_follow_keys(void **state)
     assert_changes("+web/b=10.0.0.2, +web/a=10.0.0.3");
     put("/svc/web/a", NULL);
     assert_changes("-web/a");
+}
+
+static void test_changes_during_a_pause_are_applied_afterwards(void **state)
+{
+    put("/svc/db/a", "10.0.0.1:80");
+    put("/svc/web/a", "10.0.0.2:80");
+    fixture.rejected = "db";
+    start("plain", "/svc");
+    put("/svc/web/a", NULL); /* This schedules a retry of db/a. */
+    assert_changes("/svc/db/a: too many, +web/a=10.0.0.2, -web/a");
+    fixture.rejected = NULL;
+    fixture.is_paused = true;
+    put("/svc/web/b", "10.0.0.3:80");
+    run(5000);
+    assert_changes("");
+    fixture.is_paused = false;
+    run(2000);
+    assert_non_null(import_find(fixture.import, "db", "a"));
+    assert_non_null(import_find(fixture.import, "web", "b"));
 }
 
 static void test_invalid_value_is_reported_once(void **state)
@@ -439,7 +462,7 @@ static struct {
 
 static void on_large_page(void *arg, int code, const char *reason, const struct etcd_range_result *page)
 {
-    limited.done(arg, ERR_NOMEM, "too large", NULL);
+    limited.done(arg, ERR_SPACE, "too large", NULL);
 }
 
 static void limited_range(struct etcd *e, const struct etcd_range *r, uint32_t ms, etcd_range_done *done, void *arg)
@@ -458,7 +481,7 @@ static void on_limited_events(void *arg, const struct etcd_header *header, const
         return;
     }
     limited.model->cancel(limited.watcher);
-    limited.handler.ended(arg, ERR_NOMEM, "too large");
+    limited.handler.ended(arg, ERR_SPACE, "too large");
 }
 
 static struct etcd_watcher *limited_watch(struct etcd *e, const struct etcd_watch *w,
@@ -582,6 +605,7 @@ int main(void)
         cmocka_unit_test(test_skydns_keys),
         cmocka_unit_test(test_endpoints),
         cmocka_unit_test_setup_teardown(test_instances_follow_keys, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_changes_during_a_pause_are_applied_afterwards, setup, teardown),
         cmocka_unit_test_setup_teardown(test_invalid_value_is_reported_once, setup, teardown),
         cmocka_unit_test_setup_teardown(test_duplicate_key_applies_after_first_is_deleted, setup, teardown),
         cmocka_unit_test_setup_teardown(test_rejected_instance_is_retried, setup, teardown),

@@ -42,7 +42,7 @@ static int teardown(void **state)
 static void step(const struct event *ev)
 {
     effects_clear(&effects);
-    assert_int_equal(registry_step(f.registry, ev, 0, &effects), 0);
+    registry_step(f.registry, ev, 0, &effects);
     for (size_t i = 0; i < effects.n; i++) {
         const struct effect *x = &effects.items[i];
         if (x->type == EFFECT_PERSIST)
@@ -197,14 +197,7 @@ static void set_combines_valid_stored_and_configured_tokens(void **state)
     restore("stored", "stored", "valid write=web rate_quota=1k");
     restore("revoked", "revoked", "revoked");
     restore("unknown", "unknown", "valid admin everything");
-    for (unsigned n = 0;; n++) {
-        heap_fail_at(n);
-        int rc = access_tokens_merge(configured, f.registry, FALLBACK_NOTHING, &t);
-        bool has_failed = heap_reset();
-        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
-        if (!has_failed)
-            break;
-    }
+    t = access_tokens_merge(configured, f.registry, FALLBACK_NOTHING);
     access_tokens_free(configured);
     assert_string_equal(name_of(t, "bothboth"), "file");
     assert_string_equal(name_of(t, "stored"), "stored");

@@ -167,26 +167,15 @@ static void errors_in_any_source_are_reported_despite_valid_others(void **state)
     }
 }
 
-static void failed_allocation_is_an_error_and_leaks_nothing(void **state)
+static void set_from_all_sources_leaks_nothing(void **state)
 {
     static const char file[] = "ops rootroot admin\nci 12345678 read=* write=web,db\n";
     const struct access_sources from = {"f", file, strlen(file), "secret", "read=web"};
     long n_live = heap_live();
-    for (unsigned n = 0;; n++) {
-        struct access_tokens *t;
-        struct err e = {.text = ""};
-        heap_fail_at(n);
-        int rc = access_tokens_new(&from, &t, &e);
-        bool has_failed = heap_reset();
-        access_tokens_free(t);
-        assert_int_equal(heap_live(), n_live);
-        if (!has_failed) {
-            assert_int_equal(rc, 0);
-            return;
-        }
-        assert_int_equal(rc, ERR_NOMEM);
-        assert_int_equal(e.code, ERR_NOMEM);
-    }
+    struct access_tokens *t;
+    assert_int_equal(access_tokens_new(&from, &t, NULL), 0);
+    access_tokens_free(t);
+    assert_int_equal(heap_live(), n_live);
 }
 
 static void tokens_with_one_name_have_the_largest_quotas(void **state)
@@ -318,23 +307,6 @@ static void address_is_forgotten_after_a_week_if_another_uses_the_token(void **s
     access_tokens_free(t);
 }
 
-static void usage_is_skipped_if_memory_runs_out(void **state)
-{
-    long n_live = heap_live();
-    bool has_failed = true;
-    for (unsigned n = 0; has_failed; n++) {
-        struct access_tokens *t;
-        assert_int_equal(parse("a aaaaaaaa admin", &t, NULL), 0);
-        heap_fail_at(n);
-        access_track_usage(t, NULL);
-        request(t, "aaaaaaaa", 1, 10);
-        has_failed = heap_reset();
-        assert_int_equal(strcmp(uses_of(t, "a"), "fd00::1=10 ") != 0, has_failed);
-        access_tokens_free(t);
-        assert_int_equal(heap_live(), n_live);
-    }
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -345,12 +317,11 @@ int main(void)
         cmocka_unit_test(names_secrets_and_patterns_have_a_maximum_length),
         cmocka_unit_test(only_the_pattern_for_all_services_matches_an_overlong_name),
         cmocka_unit_test(errors_in_any_source_are_reported_despite_valid_others),
-        cmocka_unit_test(failed_allocation_is_an_error_and_leaks_nothing),
+        cmocka_unit_test(set_from_all_sources_leaks_nothing),
         cmocka_unit_test(write_rights_are_found_by_client_and_by_name),
         cmocka_unit_test(usage_belongs_to_the_name_and_survives_a_reload),
         cmocka_unit_test(new_address_replaces_the_longest_idle_one_at_the_limit),
         cmocka_unit_test(address_is_forgotten_after_a_week_if_another_uses_the_token),
-        cmocka_unit_test(usage_is_skipped_if_memory_runs_out),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

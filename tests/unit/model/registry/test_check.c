@@ -9,7 +9,6 @@
 #include <cmocka.h>
 
 #include "base/array.h"
-#include "tests/lib/c/heap.h"
 
 /* In `results`, p, w and c are passing, warning and critical probe results. Upper case marks a client's report, which
  * applies immediately. `statuses` has the expected status after each result. */
@@ -89,13 +88,13 @@ static void test_detail_is_private_whatever_the_summary_says(void **state)
     char shown[CHECK_OUTPUT_MAX];
     struct check_output output;
     struct probe_result result = {.status = CHECK_CRITICAL, .summary = "status: 503", .detail = "secret\x1b"};
-    assert_int_equal(check_output_of_probe(&result, &output), 0);
+    output = check_output_of_probe(&result);
     assert_string_equal(output.text, "status: 503: secret?");
     assert_string_equal(check_output_public(output.text, output.public_len, shown), "status: 503");
     free(output.text);
 
     result = (struct probe_result){.status = CHECK_CRITICAL, .summary = "HTTP error: broken", .detail = ""};
-    assert_int_equal(check_output_of_probe(&result, &output), 0);
+    output = check_output_of_probe(&result);
     assert_string_equal(output.text, "HTTP error: broken");
     assert_string_equal(check_output_public(output.text, output.public_len, shown), "HTTP error: broken");
     free(output.text);
@@ -116,7 +115,7 @@ static void test_public_part_of_a_note(void **state)
 static void expect_output(const char *in, const char *expected)
 {
     char *out;
-    assert_int_equal(check_output_copy(in, &out), 0);
+    out = check_output_copy(in);
     if (expected == NULL)
         assert_null(out);
     else
@@ -145,22 +144,13 @@ static void test_output_is_truncated(void **state)
     char in[CHECK_OUTPUT_MAX + 64], *out;
     memset(in, 'x', sizeof(in) - 1);
     in[sizeof(in) - 1] = '\0';
-    assert_int_equal(check_output_copy(in, &out), 0);
+    out = check_output_copy(in);
     assert_int_equal(strlen(out), CHECK_OUTPUT_MAX - 1);
     free(out);
     memcpy(in + CHECK_OUTPUT_MAX - 2, "\xc3\xbc", 2);
-    assert_int_equal(check_output_copy(in, &out), 0);
+    out = check_output_copy(in);
     assert_int_equal(strlen(out), CHECK_OUTPUT_MAX - 2);
     free(out);
-}
-
-static void test_allocation_failure(void **state)
-{
-    char *out = NULL;
-    heap_fail_at(0);
-    assert_int_equal(check_output_copy("x", &out), ERR_NOMEM);
-    assert_true(heap_reset());
-    assert_null(out);
 }
 
 static void test_silent_consul_ttl_is_critical_since_registration(void **state)
@@ -242,7 +232,6 @@ int main(void)
         cmocka_unit_test(test_public_part_of_a_note),
         cmocka_unit_test(test_output_is_sanitized),
         cmocka_unit_test(test_output_is_truncated),
-        cmocka_unit_test(test_allocation_failure),
         cmocka_unit_test(test_silent_consul_ttl_is_critical_since_registration),
         cmocka_unit_test(test_inconclusive_result_keeps_only_an_uncontested_tag),
         cmocka_unit_test(test_only_the_first_lost_handshakes_are_discounted),

@@ -185,7 +185,7 @@ static void resolve(const char *id, unsigned n_v4, unsigned n_v6)
     struct event ev = {.type = EVENT_RESOLVED, .service = "web", .id = id};
     if (host_addresses_has_any(&addresses))
         ev.u.resolved = address_set_new(&borrowed);
-    assert_int_equal(registry_step(f.registry, &ev, f.now_ms, &f.effects), 0);
+    registry_step(f.registry, &ev, f.now_ms, &f.effects);
     address_set_unref(ev.u.resolved);
     effects_clear(&f.effects);
 }
@@ -318,22 +318,16 @@ static void replicate(const char *key, const char *value)
     const struct store_record rec = {.setting = &s, .revision = registry_revision(f.registry) + 1};
     const struct event ev = {.type = EVENT_STORE,
                              .u.update = &(struct store_update){.kind = UPDATE_REPLICATED, .record = &rec}};
-    assert_int_equal(registry_step(f.registry, &ev, f.now_ms, &f.effects), 0);
+    registry_step(f.registry, &ev, f.now_ms, &f.effects);
     assert_int_equal(f.effects.n, 1);
     effects_clear(&f.effects);
 }
 
-/* Applies the overrides with each allocation failing once. Returns the number of changes. */
-static size_t apply_with_little_memory(void)
+/* Applies the overrides, and returns the number of changes. */
+static size_t apply_overrides(void)
 {
-    effects_fini(&f.effects);
-    for (unsigned n_failures = 0;; n_failures++) {
-        heap_fail_at(n_failures > 0);
-        int rc = overrides_apply(f.registry, NULL, &f.effects);
-        assert_int_equal(rc, heap_reset() ? ERR_NOMEM : 0);
-        if (rc == 0)
-            break;
-    }
+    effects_clear(&f.effects);
+    overrides_apply(f.registry, NULL, &f.effects);
     size_t n = f.effects.n;
     effects_clear(&f.effects);
     return n;
@@ -348,22 +342,22 @@ static void several_changes_are_applied_together(void **state)
     replicate("host/10.0.0.1", "reason disk");
     replicate("host/10.0.0.2", "");
     assert_int_equal(instance("i1")->verdict.state, STATE_PASSING);
-    assert_int_equal(apply_with_little_memory(), 40);
+    assert_int_equal(apply_overrides(), 40);
     assert_int_equal(registry_service(f.registry, "web")->by_state[STATE_MAINTENANCE], 40);
 
     replicate("service/web", "answer one\n");
-    assert_int_equal(apply_with_little_memory(), 1);
+    assert_int_equal(apply_overrides(), 1);
     replicate("instance/web/other", "weight 5\npriority 6\n");
-    assert_int_equal(apply_with_little_memory(), 1);
+    assert_int_equal(apply_overrides(), 1);
     assert_true(instance_weight(instance("other")) == 5 && instance_priority(instance("other")) == 6);
-    assert_int_equal(apply_with_little_memory(), 0);
+    assert_int_equal(apply_overrides(), 0);
 
     /* A deleted override has no values, even before it is applied. */
     replicate("instance/web/other", NULL);
     replicate("host/10.0.0.1", NULL);
     assert_true(instance_weight(instance("other")) == 1 && instance_priority(instance("other")) == 0);
     assert_string_equal(instance_drain_reason(instance("i2")), "");
-    assert_int_equal(apply_with_little_memory(), 21);
+    assert_int_equal(apply_overrides(), 21);
 }
 
 /* ── limits ── */
@@ -484,26 +478,10 @@ static void save_includes_the_settings(void **state)
     buf_fini(&saved);
 }
 
-static void restore_without_memory_changes_nothing(void **state)
-{
-    const struct registry_setting s = stored("host/db", "");
-    for (unsigned n = 0;; n++) {
-        uint64_t cursor = 0;
-        heap_fail_at(n);
-        int rc = registry_restore(f.registry, &(struct store_record){.setting = &s}, f.now_ms, &f.effects);
-        bool has_failed = heap_reset();
-        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
-        assert_string_equal(next_host(&cursor), has_failed ? "end" : "db");
-        if (!has_failed)
-            break;
-    }
-}
-
 static void changelog_keeps_a_copy_of_a_setting(void **state)
 {
-    struct changelog *log;
     long live = heap_live();
-    assert_int_equal(changelog_new(4, 100, &log), 0);
+    struct changelog *log = changelog_new(4, 100);
     const struct registry_setting s = stored("instance/web/a", "weight 2\n");
     struct effect x = {.type = EFFECT_SETTING,
                        .u.setting = {.setting = &s, .actor = &(struct actor){.token = "ops"}, .revision = 101}};
@@ -511,16 +489,6 @@ static void changelog_keeps_a_copy_of_a_setting(void **state)
     const struct change *c = changelog_after(log, 100);
     assert_true(c->revision == 101 && c->wall_us == 5 && c->setting != &s && c->setting->len == s.len);
     assert_true(strcmp(c->service, "web") == 0 && strcmp(c->actor, "ops") == 0 && strcmp(c->setting->key, s.key) == 0);
-
-    /* If a change cannot be recorded, readers must notice. */
-    for (unsigned n = 0; n < 2; n++) {
-        x.u.setting.revision++;
-        heap_fail_at(n);
-        changelog_record(log, &x, 5);
-        assert_true(heap_reset());
-        assert_int_equal(changelog_complete_after(log), x.u.setting.revision);
-        assert_null(changelog_after(log, 100));
-    }
     changelog_free(log);
     assert_int_equal(heap_live(), live);
 }
@@ -543,7 +511,6 @@ int main(void)
         TEST(cursor_survives_changes),
         TEST(service_override_is_found_by_any_spelling),
         TEST(save_includes_the_settings),
-        TEST(restore_without_memory_changes_nothing),
         TEST(changelog_keeps_a_copy_of_a_setting),
     };
     return cmocka_run_group_tests_name("override", tests, NULL, NULL);

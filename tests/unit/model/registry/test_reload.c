@@ -1,50 +1,13 @@
-/* Tests allocation failures when creating a registry, reloading its configuration, reserving names and restoring
- * records. Each allocation fails once. The failed call must change and leak nothing, and a retry must succeed. */
+/* Tests creating a registry, reloading its configuration, reserving names and restoring records. None may leak. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
-#include <stdio.h>
-#include <string.h>
 #include <cmocka.h>
 
 #include "tests/lib/c/heap.h"
 #include "tests/lib/c/registry_fixture.h"
 
 static const char *const reserved[] = {"ns", "web", "id.web", "_http._tcp.web"};
-
-static void dump(const struct registry_fixture *f, struct buf *out)
-{
-    buf_reset(out);
-    registry_fixture_dump(f, out);
-}
-
-/* Runs `call` with its n-th allocation failing for n = 0, 1, ... until it succeeds. Returns how often it failed. */
-static unsigned sweep(struct registry_fixture *f, int (*call)(struct registry_fixture *f))
-{
-    struct buf before, after;
-    unsigned failures = 0;
-    buf_init(&before, 0);
-    buf_init(&after, 0);
-    dump(f, &before);
-    for (unsigned n = 0;; n++) {
-        effects_fini(&f->effects);
-        heap_fail_at(n);
-        int rc = call(f);
-        bool has_failed = heap_reset();
-        if (rc == 0)
-            break;
-        assert_int_equal(rc, ERR_NOMEM);
-        assert_true(has_failed);
-        assert_int_equal(f->effects.n, 0);
-        dump(f, &after);
-        assert_string_equal(buf_cstr(&before), buf_cstr(&after));
-        failures++;
-    }
-    effects_clear(&f->effects);
-    buf_fini(&before);
-    buf_fini(&after);
-    return failures;
-}
 
 static struct registry_fixture *setup(void)
 {
@@ -63,29 +26,19 @@ static void test_new(void **state)
     struct check_spec check;
     char strings[CHECK_STRINGS_MAX];
     long live = heap_live();
-    unsigned n = 0;
     assert_int_equal(check_spec_parse("tcp://:80", strings, &check, NULL), 0);
     const struct service_policy p = {.check = &check};
-    for (;; n++) {
-        struct registry *r = NULL;
-        heap_fail_at(n);
-        int rc = registry_new(&o, &p, 1, 1, 0, &r);
-        heap_reset();
-        if (rc == 0) {
-            registry_free(r);
-            break;
-        }
-        assert_int_equal(rc, ERR_NOMEM);
-        assert_int_equal(heap_live(), live);
-    }
-    assert_true(n > 0);
+    registry_free(registry_new(&o, &p, 1, 1, 0));
     assert_int_equal(heap_live(), live);
     registry_free(NULL);
 }
 
-static int reload(struct registry_fixture *f)
+static void reload(struct registry_fixture *f)
 {
-    return registry_configure(f->registry, &f->options, &f->policy, f->sections, f->n_sections, f->now_ms, &f->effects);
+    int rc =
+        registry_configure(f->registry, &f->options, &f->policy, f->sections, f->n_sections, f->now_ms, &f->effects);
+    assert_int_equal(rc, 0);
+    effects_clear(&f->effects);
 }
 
 static void test_configure(void **state)
@@ -98,7 +51,7 @@ static void test_configure(void **state)
     f->sections[0] = (struct service_section){.name = "Web", .policy = {.ttl_s = 9, .check = &check}};
     f->sections[1] = (struct service_section){.name = "new", .policy = {.ttl_s = 9, .check = &check}};
     f->n_sections = 2;
-    assert_true(sweep(f, reload) >= 8);
+    reload(f);
     const struct service *s = registry_service(f->registry, "web");
     assert_true(s->is_configured && s->policy.ttl_s == 9 && s->policy.check != &check);
     assert_string_equal(s->policy.check->text, "tcp://:80");
@@ -110,7 +63,7 @@ static void test_configure(void **state)
 
     f->policy.check = &check; /* Set a default check for all services and remove the sections. */
     f->n_sections = 0;
-    assert_true(sweep(f, reload) >= 2);
+    reload(f);
     assert_null(registry_service(f->registry, "new"));
     assert_int_equal(instance_n_checks(registry_instance(registry_service(f->registry, "db"), "a")), 1);
     registry_fixture_command(f, "register third a 10.0.0.1 80");
@@ -119,28 +72,15 @@ static void test_configure(void **state)
     assert_int_equal(heap_live(), live);
 }
 
-static int reserve(struct registry_fixture *f)
-{
-    return registry_reserve(f->registry, reserved, 4, f->now_ms, &f->effects);
-}
-
 static void test_reserve(void **state)
 {
     long live = heap_live();
     struct registry_fixture *f = setup();
-    assert_true(sweep(f, reserve) >= 5);
+    registry_reserve(f->registry, reserved, 4, f->now_ms, &f->effects);
     assert_true(registry_service(f->registry, "web")->is_hidden);
     assert_false(registry_service(f->registry, "db")->is_hidden);
     registry_fixture_fini(f);
     assert_int_equal(heap_live(), live);
-}
-
-static struct instance_spec *stored;
-
-static int restore(struct registry_fixture *f)
-{
-    const struct store_record rec = {.service = "Stored", .spec = stored};
-    return registry_restore(f->registry, &rec, f->now_ms, &f->effects);
 }
 
 static void test_restore(void **state)
@@ -149,8 +89,10 @@ static void test_restore(void **state)
     long live = heap_live();
     struct registry_fixture *f = setup();
     struct spec_input in = {.address = "::1", .port = "1", .checks = checks, .n_checks = 1, .tags = tags, .n_tags = 2};
+    struct instance_spec *stored;
     assert_int_equal(spec_new(&in, &spec_default_limits, &stored, NULL), 0);
-    assert_true(sweep(f, restore) >= 3); /* the service, the entry and its checks */
+    const struct store_record rec = {.service = "Stored", .spec = stored};
+    assert_int_equal(registry_restore(f->registry, &rec, f->now_ms, &f->effects), 0);
     const struct service *s = registry_service(f->registry, "stored");
     assert_int_equal(s->by_state[STATE_STARTING], 1);
     assert_int_equal(registry_instance(s, "0-0-0-0-0-0-0-1-1")->deadline_ms, UINT64_MAX);
@@ -176,7 +118,7 @@ static void test_restore_hold(void **state)
 {
     long live = heap_live();
     struct registry_fixture *f = setup();
-    assert_true(sweep(f, restore_held) >= 2);
+    assert_int_equal(restore_held(f), 0);
     assert_null(registry_service(f->registry, "held"));
     assert_int_equal(restore_held(f), ERR_BADARG); /* The hold already exists. */
     registry_fixture_fini(f);
@@ -188,11 +130,11 @@ static void test_renew_allocates_nothing(void **state)
 {
     struct registry_fixture *f = setup();
     const struct event ev = {.type = EVENT_RENEW, .request = 9, .service = "WEB", .id = "A"};
-    assert_int_equal(registry_step(f->registry, &ev, 1000, &f->effects), 0);
+    registry_step(f->registry, &ev, 1000, &f->effects);
     effects_clear(&f->effects);
     unsigned long calls = heap_calls();
     for (uint64_t i = 0; i < 1000; i++) {
-        assert_int_equal(registry_step(f->registry, &ev, 2000 + i, &f->effects), 0);
+        registry_step(f->registry, &ev, 2000 + i, &f->effects);
         assert_int_equal(f->effects.n, 2);
         effects_clear(&f->effects);
     }

@@ -34,7 +34,8 @@ static int setup(void **state)
     static const struct service_policy policy = {.ttl_s = 5};
     memset(&f, 0, sizeof(f));
     effects_init(&f.effects);
-    return registry_new(&options, &policy, 100, 42, 0, &f.registry);
+    f.registry = registry_new(&options, &policy, 100, 42, 0);
+    return 0;
 }
 
 static int teardown(void **state)
@@ -46,7 +47,7 @@ static int teardown(void **state)
 
 static void step(const struct event *ev, uint64_t now_ms)
 {
-    assert_int_equal(registry_step(f.registry, ev, now_ms, &f.effects), 0);
+    registry_step(f.registry, ev, now_ms, &f.effects);
 }
 
 static void complete_op(enum store_update_kind kind, uint64_t ticket, uint64_t now_ms)
@@ -202,27 +203,6 @@ static void timer_rescheduling_is_batched(void **state)
     assert_in_range(steps, N / SLICE, N / SLICE + 20);
 }
 
-/* Despite allocation failures, each lease expires exactly once. */
-static void mass_expiry_survives_oom(void **state)
-{
-    enum { N = 400 };
-    const struct event tick = {.type = EVENT_TIME};
-    for (unsigned n = 0; n < N; n++)
-        add(n, 0);
-    size_t removed = 0;
-    while (registry_next_ms(f.registry) <= LEASE_MS) {
-        effects_fini(&f.effects); /* Free the effect list, so that the step has to allocate. */
-        heap_fail_from(0);
-        int rc = registry_step(f.registry, &tick, LEASE_MS, &f.effects);
-        assert_true(heap_reset());
-        assert_int_equal(rc, ERR_NOMEM);
-        assert_int_equal(f.effects.n, 0);
-        step(&tick, LEASE_MS);
-        removed += commit(LEASE_MS);
-    }
-    assert_int_equal(removed, N);
-}
-
 /* ── prefetching ── */
 
 /* Prefetching is only a hint: renewals have the same results with and without it, even for invalid names. */
@@ -285,7 +265,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(check_memory_is_bounded, setup, teardown),
         cmocka_unit_test_setup_teardown(mass_expiry_is_batched, setup, teardown),
         cmocka_unit_test_setup_teardown(timer_rescheduling_is_batched, setup, teardown),
-        cmocka_unit_test_setup_teardown(mass_expiry_survives_oom, setup, teardown),
         cmocka_unit_test_setup_teardown(prefetch_does_not_change_results, setup, teardown),
         cmocka_unit_test_setup_teardown(each_error_keeps_its_message, setup, teardown),
     };

@@ -116,6 +116,33 @@ static void port_is_probed_only_if_that_adds_evidence(void **state)
     }
 }
 
+static void port_is_not_probed_if_the_checks_leave_no_room(void **state)
+{
+    enum { N = 32, LEN = CHECKS_TEXT_MAX / N };
+    static char texts[N][LEN + 1];
+    const char *checks[N];
+    for (int k = 0; k < N; k++) {
+        snprintf(texts[k], LEN + 1, "http://:80/%0*d tag=t%02d", LEN - (int)strlen("http://:80/ tag=t00"), 0, k);
+        checks[k] = texts[k];
+    }
+    struct spec_input in = {.id = "a",
+                            .address = "10.0.0.1",
+                            .port = "80",
+                            .lease_ms = 100000,
+                            .holder = "a",
+                            .keeper = "t@h1",
+                            .checks = checks,
+                            .n_checks = N};
+    struct store_record rec = {.service = "web", .state = STATE_PASSING};
+    assert_int_equal(spec_new(&in, &spec_default_limits, &rec.spec, NULL), 0);
+    assert_int_equal(registry_restore(f.registry, &rec, f.now_ms, &f.effects), 0);
+    spec_unref(rec.spec);
+    effects_clear(&f.effects);
+    run("at 61s");
+    assert_true(instance("a")->has_passed);
+    assert_string_equal(attribute_text(instance("a")->spec, ATTRIBUTE_SILENT), SILENT_UNPROBED);
+}
+
 /* ── hosts ── */
 
 static void print_host(void *arg, const struct client_host *host)
@@ -206,7 +233,7 @@ static void silent_instance_leaves_when_its_token_is_revoked(void **state)
 static void silent_instance_outlasts_an_upgrade(void **state)
 {
     run("restore web a 10.0.0.1 80 keeper=t@h1 silent=probed check=tcp:// state=passing away=1s " SOON_SILENT);
-    assert_int_equal(registry_shorten(f.registry, "web", "a", 5000, f.now_ms, &f.effects), 0);
+    registry_shorten(f.registry, "web", "a", 5000, f.now_ms, &f.effects);
     effects_clear(&f.effects);
     run("probe web a 0 passing");
     run("at 60s");
@@ -403,6 +430,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(instance_is_marked_silent_at_60_percent_of_the_first_deadline),
         TEST(port_is_probed_only_if_that_adds_evidence),
+        TEST(port_is_not_probed_if_the_checks_leave_no_room),
         TEST(host_is_reported_while_a_client_is_silent_and_once_more),
         TEST(host_that_loses_its_instances_counts_while_most_are_silent),
         TEST(keeper_is_a_token_at_a_host),

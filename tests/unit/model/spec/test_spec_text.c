@@ -9,8 +9,6 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "tests/lib/c/heap.h"
-
 static const struct spec_limits limits = {.tags = 9, .meta = 9, .ports = 9, .checks = 9, .meta_bytes = 9000};
 
 static struct instance_spec *build(struct spec_input *in)
@@ -113,23 +111,17 @@ static void test_malformed_lines_are_rejected(void **state)
     spec_text_fini(&storage);
 }
 
-static void test_allocation_failure(void **state)
+static void test_number_of_lines_is_bounded(void **state)
 {
-    struct instance_spec *d = full_spec();
-    char *text = text_of(d);
-    long live = heap_live();
-    for (unsigned n = 0; n < 5; n++) {
-        struct spec_text storage = {0};
-        struct spec_input in = {0};
-        heap_fail_at(n);
-        int rc = spec_text_read(&storage, text, &in, NULL);
-        assert_true(heap_reset());
-        assert_int_equal(rc, ERR_NOMEM);
-        spec_text_fini(&storage);
-        assert_int_equal(heap_live(), live);
-    }
-    free(text);
-    spec_unref(d);
+    struct spec_text storage = {0};
+    struct spec_input in = {0};
+    struct buf text = {0};
+    for (unsigned n = 0; n < 100000; n++)
+        buf_puts(&text, "tag a\n");
+    buf_putc(&text, '\0');
+    assert_int_equal(spec_text_read(&storage, (char *)text.data, &in, NULL), ERR_FORMAT);
+    assert_int_equal(storage.cap, 0);
+    buf_fini(&text);
 }
 
 int main(void)
@@ -138,7 +130,7 @@ int main(void)
         cmocka_unit_test(test_serialization),
         cmocka_unit_test(test_round_trip),
         cmocka_unit_test(test_malformed_lines_are_rejected),
-        cmocka_unit_test(test_allocation_failure),
+        cmocka_unit_test(test_number_of_lines_is_bounded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -491,7 +491,7 @@ static void run_scenario(unsigned n_initial, unsigned n_rounds, unsigned n_queri
         for (unsigned k = random_below(4); k > 0; k--)
             random_change();
         if (random_below(10) == 0)
-            assert_int_equal(dns_fixture_configure(&fixture, &o), 0);
+            dns_fixture_configure(&fixture, &o);
         assert_int_equal(dns_fixture_flush(&fixture), 0);
         model.serial = (uint32_t)registry_revision(fixture.registry);
         for (unsigned left = n_queries; left > 0;) {

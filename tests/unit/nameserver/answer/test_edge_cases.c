@@ -263,7 +263,7 @@ static void chaos_queries_identify_server(void **state)
         assert_int_equal(rcode(), DNS_NOERROR);
         assert_memory_equal(fixture.packet + len - strlen(rows[i].text), rows[i].text, strlen(rows[i].text));
     }
-    assert_int_equal(dns_fixture_configure(&fixture, &(struct dns_fixture_options){.no_chaos = true}), 0);
+    dns_fixture_configure(&fixture, &(struct dns_fixture_options){.no_chaos = true});
     send_udp();
     assert_int_equal(rcode(), DNS_REFUSED);
 }
@@ -320,7 +320,7 @@ static void response_flags_are_correct(void **state)
     query[3] = 0x30; /* Set AD and CD. Only CD is copied to the response. */
     send_udp();
     assert_int_equal(test_header_parse(fixture.packet).flags, DNS_QR | DNS_AA | DNS_RD | DNS_CD);
-    assert_int_equal(dns_fixture_configure(&fixture, &(struct dns_fixture_options){.has_ra = true}), 0);
+    dns_fixture_configure(&fixture, &(struct dns_fixture_options){.has_ra = true});
     build_web_query(false);
     send_udp();
     assert_int_equal(test_header_parse(fixture.packet).flags, DNS_QR | DNS_AA | DNS_RD | DNS_RA);

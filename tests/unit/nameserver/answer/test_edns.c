@@ -53,7 +53,7 @@ static void trust_client(void)
         .name = "eu", .subnets = {{.prefix_len = 24, .address = {192, 0, 2}}}, .n_subnets = 1};
     const struct regions_options regions = {
         .regions = &region, .n = 1, .threshold = 50, .resolvers = region.subnets, .n_resolvers = 1};
-    assert_int_equal(dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"t"}, .regions = regions}), 0);
+    dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"t"}, .regions = regions});
 }
 
 /* ── options ── */
@@ -72,7 +72,7 @@ static void nsid_identifies_the_server_to_permitted_clients(void **state)
     x.query.is_refused = false;
     assert_string_equal(run(&(struct exchange){.query = {.name = "id.server", .type = DNS_ANY, .class = DNS_CH}}),
                         "NOERROR\nan id.server. 0 TXT \"node1\"\n");
-    assert_int_equal(dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"t"}, .no_chaos = true}), 0);
+    dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"t"}, .no_chaos = true});
     assert_string_equal(run(&x), ANSWER);
 }
 
@@ -146,7 +146,7 @@ static void response_never_exceeds_the_buffer(void **state)
 static void queries_get_servfail_before_the_first_configuration(void **state)
 {
     struct answer_db *configured = f.answer_db;
-    assert_int_equal(answer_db_new(1, 1, &f.answer_db), 0);
+    f.answer_db = answer_db_new(1, 1);
     struct exchange x = {.query = web, OPTIONS(nsid)};
     x.query.subnet = "10.1.2.0/24";
     assert_string_equal(run(&x), "SERVFAIL\nopt ede 14\n");
@@ -162,8 +162,7 @@ static void queries_get_servfail_before_the_first_configuration(void **state)
 static void limited_client_must_prove_its_address(void **state)
 {
     struct rrl_networks limited = {0};
-    struct rrl *rrl;
-    assert_int_equal(rrl_new(1, &limited, &rrl), 0);
+    struct rrl *rrl = rrl_new(1, &limited);
     struct exchange x = {.query = web, .cookies = &cookies, .rrl = rrl, OPTIONS(nsid)};
     assert_string_equal(run(&x), ANSWER "opt nsid node1\n");
     assert_string_equal(run(&x), "NOERROR tc\n");
@@ -313,8 +312,7 @@ static void cookie_request_fails_only_with_a_wrong_server_cookie(void **state)
     assert_int_equal(request_cookie(cookie, COOKIE_LEN, NULL), DNS_BADCOOKIE);
 
     struct rrl_networks limited = {0};
-    struct rrl *rrl;
-    assert_int_equal(rrl_new(1, &limited, &rrl), 0);
+    struct rrl *rrl = rrl_new(1, &limited);
     for (int i = 0; i < 3; i++) /* A limited client must be able to obtain its cookie. */
         assert_int_equal(request_cookie(cookie, COOKIE_CLIENT_LEN, rrl), DNS_NOERROR);
     rrl_free(rrl);
@@ -354,10 +352,10 @@ static void keepalive_is_omitted_without_a_timeout(void **state)
 static void forwarded_query_has_ra_only_for_clients_that_may_recurse(void **state)
 {
     struct dns_fixture_options o = {.domains = {"t"}, .cluster = "dc2.t"};
-    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    dns_fixture_configure(&f, &o);
     assert_string_equal(exchange_text(&f, "web.dc2.t", DNS_A), "forward\n");
     o.has_ra = true;
-    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    dns_fixture_configure(&f, &o);
     assert_string_equal(exchange_text(&f, "web.dc2.t", DNS_A), "forward ra\n");
 }
 
@@ -384,8 +382,7 @@ static void rare_errors_are_counted(void **state)
 
 static void server_options_do_not_displace_requested_ones(void **state)
 {
-    assert_int_equal(
-        dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"t"}, .zones = {"* A 192.0.2.9"}}), 0);
+    dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"t"}, .zones = {"* A 192.0.2.9"}});
     dns_fixture_policy(&f, &(struct service_policy){.ttl_s = 5, .answer = ANSWER_ONE}, NULL, 0);
     assert_int_equal(dns_fixture_flush(&f), 0);
     answer_db_set_view(f.answer_db, VIEW_STALE);

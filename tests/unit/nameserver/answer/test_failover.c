@@ -106,7 +106,7 @@ static void unknown_service_uses_default_failover(void **state)
     assert_int_equal(route_of("_ldap._tcp.corp.example.com.service.local", DNS_SRV, false), 0);
     assert_int_equal(route_of("_http._tcp.db.service.local", DNS_SRV, false), DC3);
     assert_int_equal(route_of("all.db.service.local", DNS_A, false), DC3);
-    assert_int_equal(dns_fixture_configure(&s, &(struct dns_fixture_options){0}), 0);
+    dns_fixture_configure(&s, &(struct dns_fixture_options){0});
     assert_int_equal(route_of("db.service.local", DNS_A, false), 0);
 }
 
@@ -167,7 +167,7 @@ static void remote_cluster_subdomain_is_forwarded(void **state)
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         assert_int_equal(route_of(names[i], DNS_A, true), 1);
     assert_int_equal(route_of("xdc2.service.local", DNS_A, false), 0);
-    assert_int_equal(dns_fixture_configure(&s, &(struct dns_fixture_options){0}), 0);
+    dns_fixture_configure(&s, &(struct dns_fixture_options){0});
     assert_int_equal(dns_fixture_flush(&s), 0);
     assert_int_equal(route_of("dc2.service.local", DNS_A, false), 0);
     assert_int_equal(test_header_parse(s.packet).an, 1);
@@ -199,8 +199,7 @@ static void missing_name_fails_over_by_its_form_or_ancestor(void **state)
                                         "host A 192.0.2.1\nhost.web A 192.0.2.1\ny.empty.web A 192.0.2.1\n*.z TXT z\n"};
     setup(&(struct dns_fixture_options){.failover = DC3});
     for (size_t k = 0; k < 2; k++) {
-        assert_int_equal(dns_fixture_configure(&s, &(struct dns_fixture_options){.failover = DC3, .zones = {zones[k]}}),
-                         0);
+        dns_fixture_configure(&s, &(struct dns_fixture_options){.failover = DC3, .zones = {zones[k]}});
         for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
             char name[128];
             snprintf(name, sizeof(name), "%s.service.local", cases[i].name);

@@ -395,19 +395,19 @@ static void index_candidates_are_verified(void **state)
     };
     for (size_t i = 0; i < sizeof(collisions) / sizeof(collisions[0]); i++) {
         uint32_t hash = member_index_hash(collisions[i].key, collisions[i].len, f.answer_db->key);
-        assert_int_equal(member_index_add(&f.answer_db->members, hash, m, &f.answer_db->batch), 0);
+        member_index_add(&f.answer_db->members, hash, m, &f.answer_db->batch);
         assert_int_equal(query(collisions[i].name, DNS_ANY).n_answers, 0);
     }
     /* A worker may see a member twice while its entry moves. */
     uint32_t hash = member_index_hash("\12\0\0\1", 4, f.answer_db->key);
-    assert_int_equal(member_index_add(&f.answer_db->members, hash, m, &f.answer_db->batch), 0);
+    member_index_add(&f.answer_db->members, hash, m, &f.answer_db->batch);
     assert_string_equal(query("1.0.0.10.in-addr.arpa", DNS_PTR).text,
                         "NOERROR aa\nan 1.0.0.10.in-addr.arpa. 5 PTR ab.web.t.\n");
 }
 
 static void reverse_zone_alone_has_no_targets(void **state)
 {
-    assert_int_equal(dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"10.in-addr.arpa"}}), 0);
+    dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"10.in-addr.arpa"}});
     add(&(struct test_instance){.id = "a", .address = "10.0.0.1"});
     assert_string_equal(query("1.0.0.10.in-addr.arpa", DNS_PTR).text, "NXDOMAIN aa\nns 10.in-addr.arpa. 5 SOA\n");
 }
@@ -417,7 +417,7 @@ static void reverse_zone_alone_has_no_targets(void **state)
 static void static_name_hides_both_spellings(void **state)
 {
     const struct dns_fixture_options o = {.domains = {"t"}, .zones = {"x_y.web A 192.0.2.1\nv_1.web A 192.0.2.2\n"}};
-    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    dns_fixture_configure(&f, &o);
     add(&(struct test_instance){.id = "x-y", .address = "10.0.0.1", .tags = {"v-1"}});
     assert_string_equal(query("x_y.web.t", DNS_A).text, "NOERROR aa\nan x_y.web.t. 300 A 192.0.2.1\n");
     assert_string_equal(query("x-y.web.t", DNS_A).text, NXDOMAIN);
@@ -429,7 +429,7 @@ static void static_name_hides_both_spellings(void **state)
 
 static void domains_keep_their_own_spelling(void **state)
 {
-    assert_int_equal(dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"a-b", "a_b", "x.a-b"}}), 0);
+    dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"a-b", "a_b", "x.a-b"}});
     add(&(struct test_instance){.id = "i", .address = "10.0.0.1"});
     for (int i = 0; i < 3; i++) {
         assert_non_null(strstr(query("web.a-b", DNS_SRV).text, " 80 i.web.a-b.\n"));
@@ -490,7 +490,7 @@ static void use_regions(void)
         },
     };
     const struct dns_fixture_options o = {.domains = {"t"}, .regions = {.regions = regions, .n = 3, .threshold = 100}};
-    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    dns_fixture_configure(&f, &o);
 }
 
 static void regions_of_a_spillover_share_one_ttl(void **state)
@@ -526,48 +526,6 @@ static void address_for_a_region_replaces_both_families(void **state)
     add(&(struct test_instance){.id = "b", .address = "10.2.0.2", .priority = 1});
     assert_string_equal(query("web.t", DNS_A).text, "NOERROR aa\nan web.t. 5 A 10.2.0.2\n");
     assert_int_equal(query("web.t", DNS_AAAA).n_answers, 1);
-}
-
-/* ── allocation failures ── */
-
-/* Each query starts without scratch memory, as a worker's first one does. */
-static void free_scratch_memory(struct answer_reader *r)
-{
-    template_source_fini(&r->scratch.source);
-    template_source_init(&r->scratch.source);
-    buf_fini(&r->scratch.members);
-    buf_init(&r->scratch.members, 0);
-    buf_fini(&r->scratch.dedupe);
-    buf_init(&r->scratch.dedupe, 0);
-}
-
-static void expect_servfail_or_answer(const char *name, uint16_t type)
-{
-    struct answer_reader *r = answer_db_reader(f.answer_db, 0);
-    for (unsigned n = 0;; n++) {
-        set_policy((struct service_policy){.max_answers = (uint16_t)(100 + n % 2)}); /* Outdates the templates. */
-        free_scratch_memory(r);
-        uint64_t n_servfail = r->counters.servfail;
-        heap_fail_at(n);
-        struct outcome out =
-            exchange_run(&f, &(struct exchange){.query = {.name = name, .type = type, .is_tcp = true}});
-        if (!heap_reset()) {
-            assert_true(n > 0 && out.n_answers > 0);
-            return;
-        }
-        assert_string_equal(out.text, "SERVFAIL\n");
-        assert_int_equal(r->counters.servfail, n_servfail + 1);
-    }
-}
-
-static void query_without_memory_gets_servfail(void **state)
-{
-    add(&(struct test_instance){.id = "a", .address = "10.0.0.1,2001:db8::1", .weight = 2, .meta = {{"k", "v"}}});
-    add_many(70, 1, (struct test_instance){0});
-    expect_servfail_or_answer("web.t", DNS_A);
-    expect_servfail_or_answer("web.t", DNS_SRV);
-    expect_servfail_or_answer("a.web.t", DNS_TXT);
-    expect_servfail_or_answer("1.0.0.10.in-addr.arpa", DNS_PTR);
 }
 
 /* ── PTR ── */
@@ -638,7 +596,7 @@ static void each_target_keeps_its_address_in_every_rotation(void **state)
 
 static void only_reverse_names_out_of_zone_go_to_the_forwarder(void **state)
 {
-    assert_int_equal(dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"t", "10.in-addr.arpa"}}), 0);
+    dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"t", "10.in-addr.arpa"}});
     add(&(struct test_instance){.id = "a", .address = "10.0.0.1"});
     add(&(struct test_instance){.id = "b", .address = "192.0.2.1"});
     static const struct {
@@ -699,7 +657,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(window_is_kept_from_the_first_query, setup, teardown),
         cmocka_unit_test_setup_teardown(regions_of_a_spillover_share_one_ttl, setup, teardown),
         cmocka_unit_test_setup_teardown(address_for_a_region_replaces_both_families, setup, teardown),
-        cmocka_unit_test_setup_teardown(query_without_memory_gets_servfail, setup, teardown),
         cmocka_unit_test_setup_teardown(pointer_records_are_limited_to_400_bytes, setup, teardown),
         cmocka_unit_test_setup_teardown(pointer_lease_is_read_again_at_once_only_for_one_instance, setup, teardown),
         cmocka_unit_test_setup_teardown(light_instances_complete_a_subset, setup, teardown),

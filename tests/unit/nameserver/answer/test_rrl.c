@@ -23,8 +23,7 @@ static int setup(void **state)
     memset(&limited, 0, sizeof(limited));
     now_ms = 1000000;
     buf_init(&logged, 0);
-    if (rrl_new(4711, &limited, &rrl) != 0)
-        return -1;
+    rrl = rrl_new(4711, &limited);
     rrl_set_rate(rrl, RATE);
     return 0;
 }

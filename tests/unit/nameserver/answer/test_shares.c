@@ -75,7 +75,7 @@ static void set_host(const struct sorter_host *host)
         const struct ip *a = &host->interfaces[i];
         sources[i] = (struct balance_source){balance_address(a->bytes, a->len), (uint8_t)a->prefix, a->len == 16};
     }
-    assert_int_equal(answer_db_set_host(fixture.answer_db, sources, host->n), 0);
+    answer_db_set_host(fixture.answer_db, sources, host->n);
 }
 
 static void add(const char *address, unsigned weight, unsigned priority)

@@ -485,7 +485,7 @@ static void domain_below_a_private_top_level_domain_has_no_parent(void **state)
     };
     serve("");
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        assert_int_equal(dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {cases[i].domain}}), 0);
+        dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {cases[i].domain}});
         assert_int_equal(dns_fixture_flush(&f), 0);
         bool is_forwarded = strstr(with_recursion(cases[i].domain, DNS_DS, false), "forward") != NULL;
         assert_int_equal(is_forwarded, cases[i].has_parent);

@@ -8,7 +8,6 @@
 #include <cmocka.h>
 
 #include "nameserver/answer/window.h"
-#include "tests/lib/c/heap.h"
 
 #define LIMIT       4
 #define MEMBERS_MAX 64
@@ -25,7 +24,8 @@ static int setup(void **state)
     list = member_list_draft(NULL);
     spec.weight = 3;
     window = (struct member_window){.unit = 0};
-    return answer_db_new(1, 1, &db);
+    db = answer_db_new(1, 1);
+    return 0;
 }
 
 static int teardown(void **state)
@@ -43,21 +43,16 @@ static void add(unsigned n, uint16_t priority)
         m->spec = &spec;
         m->order = list->n;
         m->priority = priority;
-        assert_int_equal(member_list_set(&list, member_key(m), member_slot_new(m, MEMBER_UP, 0), &db->batch), 0);
+        member_list_set(&list, member_key(m), member_slot_new(m, MEMBER_UP, 0), &db->batch);
     }
-}
-
-static int try_gather(bool by_priority)
-{
-    const struct sample_request rq = {
-        .list = list, .filter = {.members.states = MEMBER_UP}, .limit = LIMIT, .by_priority = by_priority};
-    return window_gather(answer_db_reader(db, 0), &rq, &window, &sample);
 }
 
 /* Returns the sample as a mask of registration orders. */
 static uint64_t gather(bool by_priority)
 {
-    assert_int_equal(try_gather(by_priority), 0);
+    const struct sample_request rq = {
+        .list = list, .filter = {.members.states = MEMBER_UP}, .limit = LIMIT, .by_priority = by_priority};
+    window_gather(answer_db_reader(db, 0), &rq, &window, &sample);
     uint64_t mask = 0;
     for (size_t i = 0; i < sample.n; i++)
         mask |= UINT64_C(1) << sample.members[i]->order;
@@ -201,15 +196,6 @@ static void light_window_leaves_no_debt(void **state)
     assert_int_equal(count_queries(), 4);
 }
 
-static void allocation_failure_leaves_an_empty_sample(void **state)
-{
-    add(12, 0);
-    heap_fail_at(0);
-    assert_int_equal(try_gather(false), ERR_NOMEM);
-    assert_true(heap_reset());
-    assert_int_equal(sample.n, 0);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -222,7 +208,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(window_serves_one_query_per_mean_weight, setup, teardown),
         cmocka_unit_test_setup_teardown(much_larger_weights_reset_the_unit, setup, teardown),
         cmocka_unit_test_setup_teardown(light_window_leaves_no_debt, setup, teardown),
-        cmocka_unit_test_setup_teardown(allocation_failure_leaves_an_empty_sample, setup, teardown),
     };
     return cmocka_run_group_tests_name("window", tests, NULL, NULL);
 }

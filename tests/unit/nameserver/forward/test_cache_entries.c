@@ -273,16 +273,6 @@ static void entry_takes_at_most_an_eighth_of_the_cache(void **state)
     assert_in_range(heap_bytes() - before, entry_bytes - 16, entry_bytes + 16); /* The estimate is realistic. */
 }
 
-static void response_is_not_stored_without_memory(void **state)
-{
-    setup(1 << 20);
-    const struct packet *p = packet_response("a A", "NOERROR | a A 10.0.0.1");
-    heap_fail_at(0);
-    put_packet("a A", p);
-    assert_true(heap_reset());
-    assert_false(is_hit("a A", 0));
-}
-
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -300,7 +290,6 @@ int main(void)
         TEST(stale_ede_needs_a_final_opt_record),
         TEST(failure_applies_to_one_query_until_a_reset),
         TEST(entry_takes_at_most_an_eighth_of_the_cache),
-        TEST(response_is_not_stored_without_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -458,25 +458,6 @@ static void queries_do_not_allocate(void **state)
     assert_int_equal(u.n_responses, 200);
 }
 
-static void allocation_failure_does_not_leak(void **state)
-{
-    upstreams_init(&u, 1, 4);
-    /* The callback table is the first member of struct forward. */
-    const struct forward_callbacks *callbacks = (const void *)u.forward;
-    long live = heap_live();
-    for (unsigned n = 0;; n++) {
-        struct forward *f;
-        heap_fail_at(n);
-        int rc = forward_new(callbacks, 4, 0, &f);
-        if (!heap_reset()) {
-            forward_free(f);
-            break;
-        }
-        assert_int_equal(rc, ERR_NOMEM);
-        assert_int_equal(heap_live(), live);
-    }
-}
-
 /* ── routes ── */
 
 static void queries_are_routed_by_domain(void **state)
@@ -603,7 +584,6 @@ int main(void)
         TEST(cancel_releases_sockets_and_timers),
         TEST(oversized_response_is_truncated),
         TEST(queries_do_not_allocate),
-        TEST(allocation_failure_does_not_leak),
         TEST(queries_are_routed_by_domain),
         TEST(reload_resends_in_flight_queries),
         TEST(special_use_names_are_answered_locally),

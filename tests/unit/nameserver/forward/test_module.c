@@ -116,7 +116,8 @@ static int setup(void **state)
     t.sockets.dns[t.sockets.n_dns++] = (struct config_listen){.address = {192, 0, 2, 9}, .port = 53};
     t.loop = ev_loop_new(0);
     fake_log_reset();
-    return host_cache_new(1, 0, &t.hosts);
+    t.hosts = host_cache_new(1, 0);
+    return 0;
 }
 
 static void stop(void)
@@ -160,7 +161,7 @@ static void apply(struct config *config)
                                              .host_cache = t.hosts,
                                              .n_workers = WORKERS};
     if (t.config == NULL) {
-        assert_int_equal(forward_module_start(&t.module, &deps, &settings, NULL), 0);
+        forward_module_start(&t.module, &deps, &settings);
     } else {
         forward_module.reloaded(&t.module, &settings);
         config_free(t.config);

@@ -131,7 +131,7 @@ static void setup(int upstream_type)
     t.upstream = bound_socket(upstream_type, 3, &address);
     if (upstream_type == SOCK_STREAM)
         assert_int_equal(listen(t.upstream, 8), 0);
-    assert_int_equal(forwarder_new(t.loop, answer_db_reader(t.dns.answer_db, 0), t.log, 4, 1, &t.forwarder), 0);
+    t.forwarder = forwarder_new(t.loop, answer_db_reader(t.dns.answer_db, 0), t.log, 4, 1);
     t.options =
         (struct forward_options){.timeout_ms = 2 * WAIT_MS, .tries = 1, .table = {.n_servers = 1, .n_routes = 1}};
     t.options.table.servers[0] =
@@ -432,33 +432,12 @@ static void udp_client_can_reuse_the_slot_of_a_tcp_client(void **state)
 
 /* ── memory ── */
 
-static void allocation_failure_fails_the_query_or_the_creation(void **state)
+static void freed_forwarder_leaves_no_memory(void **state)
 {
     setup(SOCK_STREAM);
-    int fd = accept_query();
-    send_slowly(fd, (const uint8_t *)"\0\40", 2);
-    heap_fail_at(0);
-    wait_for(-1);
-    assert_true(heap_reset());
-    close(fd);
-
-    heap_fail_at(0);
-    submit_tcp(&t.tcp_client, "ftp A opt");
-    assert_true(heap_reset());
-    expect_tcp_response("SERVFAIL rd ra opt ede=23");
-
     long live = heap_live();
-    for (unsigned n = 0;; n++) {
-        struct forwarder *other = NULL;
-        heap_fail_at(n);
-        int rc = forwarder_new(t.loop, NULL, t.log, 4, 1, &other);
-        bool has_failed = heap_reset();
-        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
-        forwarder_free(other);
-        assert_int_equal(heap_live(), live);
-        if (!has_failed)
-            break;
-    }
+    forwarder_free(forwarder_new(t.loop, NULL, t.log, 4, 1));
+    assert_int_equal(heap_live(), live);
 }
 
 /* ── faults ── */
@@ -586,7 +565,7 @@ int main(void)
         TEST(cancelled_client_releases_its_slots_and_sockets),
         TEST(quota_belongs_to_the_whole_address_on_both_transports),
         TEST(udp_client_can_reuse_the_slot_of_a_tcp_client),
-        TEST(allocation_failure_fails_the_query_or_the_creation),
+        TEST(freed_forwarder_leaves_no_memory),
         TEST(only_a_lasting_send_error_fails_the_socket),
         TEST(tcp_exchange_continues_after_short_and_interrupted_calls),
         TEST(any_file_descriptor_can_be_a_socket),

@@ -187,7 +187,7 @@ void upstreams_init(struct upstreams *u, size_t n, uint32_t outstanding)
                                                 .locate = on_locate,
                                                 .nsid = on_nsid,
                                                 .random = on_random};
-    assert_int_equal(forward_new(&callbacks, outstanding, u->now_ms, &u->forward), 0);
+    u->forward = forward_new(&callbacks, outstanding, u->now_ms);
     forward_configure(u->forward, &u->o, u->now_ms);
 }
 

@@ -11,7 +11,6 @@
 #include "nameserver/publish/resolve.h"
 #include "nameserver/hostnames/instances.h"
 #include "tests/lib/c/dns_fixture.h"
-#include "tests/lib/c/heap.h"
 
 #define ROUNDS_MAX 100 /* More rounds than this mean that the addresses oscillate. */
 
@@ -22,15 +21,15 @@ static struct host_instances *hosts;
 
 static void on_change(void *arg, const struct registry_change *x)
 {
-    assert_int_equal(host_instances_change(hosts, x), 0);
+    host_instances_change(hosts, x);
 }
 
 /* Starts with the domain "t". */
 static void start(const char *zone, struct service_policy policy)
 {
     dns_fixture_init(&f, &(struct dns_fixture_options){.domains = {"t"}, .zones = {zone}, .policy = policy});
-    assert_int_equal(host_cache_new(1, f.now_ms, &cache), 0);
-    assert_int_equal(host_instances_new(cache, f.publisher, f.registry, 1, &hosts), 0);
+    cache = host_cache_new(1, f.now_ms);
+    hosts = host_instances_new(cache, f.publisher, f.registry, 1);
     f.change = on_change;
 }
 
@@ -47,7 +46,7 @@ static void run_round(void)
 {
     struct event ev;
     assert_int_equal(dns_fixture_flush(&f), 0);
-    assert_int_equal(host_instances_resolve(hosts, f.now_ms), 0);
+    host_instances_resolve(hosts, f.now_ms);
     while (host_instances_peek(hosts, &ev)) {
         dns_fixture_event(&f, &ev);
         host_instances_pop(hosts);
@@ -316,68 +315,15 @@ static void tokens_take_turns(void **state)
     assert_string_equal(describe("app", "a"), "10.1.0.1");
 }
 
-static void failed_allocation_is_retried(void **state)
-{
-    start("sql CNAME db\n", plain);
-    (void)resolve("sql.t");
-    for (unsigned n = 0, has_failed = 1; has_failed; n++) {
-        char address[32];
-        snprintf(address, sizeof(address), "10.0.0.%u", n + 1);
-        add("db", "one", address);
-        assert_int_equal(dns_fixture_flush(&f), 0);
-        heap_fail_at(n);
-        int rc = host_instances_resolve(hosts, f.now_ms);
-        has_failed = heap_reset();
-        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
-        settle();
-        assert_string_equal(describe("app", "a"), address);
-    }
-}
-
-static void constructor_frees_everything_after_a_failed_allocation(void **state)
-{
-    start(NULL, plain);
-    for (unsigned n = 0, has_failed = 1; has_failed; n++) {
-        struct host_instances *other = NULL;
-        long live = heap_live();
-        heap_fail_at(n);
-        int rc = host_instances_new(cache, f.publisher, f.registry, 1, &other);
-        has_failed = heap_reset();
-        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
-        host_instances_free(other);
-        assert_int_equal(heap_live(), live);
-    }
-}
-
-static void instance_that_could_not_be_tracked_is_found_by_a_resync(void **state)
-{
-    start(NULL, plain);
-    add("db", "one", "10.0.0.1");
-    f.change = NULL;
-    for (unsigned n = 0, has_failed = 1; has_failed; n++) {
-        char name[16], author[32];
-        snprintf(name, sizeof(name), "app%u", n);
-        snprintf(author, sizeof(author), "remote:%s", name);
-        dns_fixture_add(&f, name, &(struct test_instance){.id = "a", .address = "db.t", .author = author});
-        heap_fail_at(n);
-        int rc = host_instances_resync(hosts, f.registry);
-        has_failed = heap_reset();
-        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
-        assert_int_equal(host_instances_resync(hosts, f.registry), 0);
-        settle();
-        assert_string_equal(describe(name, "a"), "10.0.0.1");
-    }
-}
-
 static void reload_and_undelivered_addresses_count_as_work(void **state)
 {
     start("www A 192.0.2.1\n", plain);
     assert_string_equal(resolve("www.t"), "192.0.2.1");
     const struct dns_fixture_options changed = {.domains = {"t"}, .zones = {"www A 192.0.2.2\n"}};
-    assert_int_equal(dns_fixture_configure(&f, &changed), 0);
+    dns_fixture_configure(&f, &changed);
     assert_true(host_instances_has_work(hosts));
     assert_int_equal(dns_fixture_flush(&f), 0);
-    assert_int_equal(host_instances_resolve(hosts, f.now_ms), 0);
+    host_instances_resolve(hosts, f.now_ms);
     settle();
     assert_string_equal(describe("app", "a"), "192.0.2.2");
 }
@@ -525,27 +471,6 @@ static void token_at_its_quota_keeps_its_addresses(void **state)
     assert_int_equal(count_answers("app.t", DNS_A), 499);
 }
 
-static void limited_alias_survives_a_failed_allocation(void **state)
-{
-    start_with_quotas();
-    add_many("db", 20, NULL);
-    add_alias("red", "app", "db.t");
-    for (unsigned n = 0, has_failed = 1; has_failed; n++) {
-        storage_quota = 1;
-        add("db", "extra", n % 2 == 0 ? "10.1.0.1" : "10.1.0.2");
-        assert_int_equal(dns_fixture_flush(&f), 0);
-        heap_fail_at(n);
-        int rc = host_instances_resolve(hosts, f.now_ms);
-        has_failed = heap_reset();
-        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
-        settle();
-        assert_int_equal(count_answers("app.t", DNS_A), HOST_ADDRESSES_MAX);
-        storage_quota = QUOTA_MAX;
-        settle();
-        assert_int_equal(count_answers("app.t", DNS_A), 21);
-    }
-}
-
 #define TEST(name) cmocka_unit_test_teardown(name, stop)
 
 int main(void)
@@ -561,16 +486,12 @@ int main(void)
         TEST(large_target_is_limited_and_shared),
         TEST(many_names_are_resolved_in_batches),
         TEST(tokens_take_turns),
-        TEST(failed_allocation_is_retried),
-        TEST(constructor_frees_everything_after_a_failed_allocation),
-        TEST(instance_that_could_not_be_tracked_is_found_by_a_resync),
         TEST(reload_and_undelivered_addresses_count_as_work),
         TEST(addresses_are_charged_once_to_each_token),
         TEST(names_on_the_way_are_charged),
         TEST(token_over_its_quota_gets_few_addresses_until_it_has_room),
         TEST(token_over_its_quota_follows_few_names),
         TEST(token_at_its_quota_keeps_its_addresses),
-        TEST(limited_alias_survives_a_failed_allocation),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

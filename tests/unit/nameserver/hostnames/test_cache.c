@@ -28,13 +28,13 @@ static void on_update(struct host_subscriber *f)
     if (u->next_name != NULL)
         host_cache_unsubscribe(u->cache, f);
     if (u->next_name != NULL && u->next_name[0] != '\0')
-        assert_int_equal(host_cache_subscribe(u->cache, u->next_name, T0, f), 0);
+        host_cache_subscribe(u->cache, u->next_name, T0, f);
 }
 
 static struct host_cache *make_cache(void)
 {
     struct host_cache *h;
-    assert_int_equal(host_cache_new(1, T0, &h), 0);
+    h = host_cache_new(1, T0);
     return h;
 }
 
@@ -42,7 +42,7 @@ static void subscribe(struct host_cache *h, struct subscriber *u, const char *na
 {
     u->cache = h;
     u->f.on_update = on_update;
-    assert_int_equal(host_cache_subscribe(h, name, now_ms, &u->f), 0);
+    host_cache_subscribe(h, name, now_ms, &u->f);
 }
 
 /* Asserts that the only lookup due is for `name`, and returns its cache entry. */

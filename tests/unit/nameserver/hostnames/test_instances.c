@@ -6,7 +6,6 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/c/heap.h"
 #include "tests/lib/c/protocol_fixture.h"
 
 #define MINUTE_MS 60000
@@ -102,39 +101,11 @@ static void test_reregistration_changes_host(void **state)
     protocol_fixture_fini(&f);
 }
 
-/* Fails each allocation in turn. The instances must have the correct addresses shortly afterwards. */
-static void test_recovery_from_allocation_failure(void **state)
-{
-    struct host_answer one = make_result(1), two = make_result(2);
-    for (unsigned n = 0, has_failed = 1; has_failed; n++) {
-        struct protocol_fixture f;
-        struct host *due[1];
-        heap_suspend();
-        protocol_fixture_init(&f, NULL);
-        protocol_exchange(&f, "REGISTER db 10.0.0.9 5432 ID b TTL 1h\r\nREGISTER db db.example 5432 ID a TTL 1h\r\n");
-        assert_int_equal(host_cache_due(f.host_cache, f.time.mono_ms, due, 1), 1);
-        host_cache_done(f.host_cache, due[0], &one, f.time.mono_ms);
-        heap_resume();
-        heap_fail_at(n);
-        protocol_advance(&f, 1);
-        protocol_exchange(&f, "REGISTER db other.example 5432 ID b TTL 1h\r\n");
-        has_failed = heap_reset();
-        protocol_advance(&f, 100);
-        assert_int_equal(served_octet(&f, "a"), 1);
-        /* Retry, because the first attempt may have run out of memory. */
-        protocol_exchange(&f, "REGISTER db other.example 5432 ID b TTL 1h\r\n");
-        resolve(&f, "other.example", &two);
-        assert_int_equal(served_octet(&f, "b"), 2);
-        protocol_fixture_fini(&f);
-    }
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_served_while_resolved),
         cmocka_unit_test(test_reregistration_changes_host),
-        cmocka_unit_test(test_recovery_from_allocation_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

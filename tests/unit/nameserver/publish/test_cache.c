@@ -11,7 +11,6 @@
 #include "base/rng.h"
 #include "dns/wire.h"
 #include "tests/lib/c/dns_fixture.h"
-#include "tests/lib/c/heap.h"
 
 static struct dns_fixture f;
 
@@ -32,7 +31,7 @@ static void test_id_filter_is_a_multiset(void **state)
             count[k]--;
             total--;
         } else {
-            assert_int_equal(id_filter_add(&r, hash, &batch), 0);
+            id_filter_add(&r, hash, &batch);
             count[k]++;
             total++;
         }
@@ -56,10 +55,10 @@ static void test_id_filter_grows_and_shrinks(void **state)
     struct id_filter *r = NULL;
     struct retire_batch batch = {0};
     for (uint32_t i = 1; i <= 10; i++)
-        assert_int_equal(id_filter_add(&r, i * 1000003, &batch), 0);
+        id_filter_add(&r, i * 1000003, &batch);
     assert_int_equal(r->mask, 15);
     for (uint32_t i = 11; i <= 5000; i++)
-        assert_int_equal(id_filter_add(&r, i * 1000003, &batch), 0);
+        id_filter_add(&r, i * 1000003, &batch);
     assert_int_equal(r->mask, 8191);
     for (uint32_t i = 11; i <= 5000; i++)
         id_filter_remove(&r, i * 1000003, &batch);
@@ -294,35 +293,6 @@ static void test_pick_by_id(void **state)
     dns_fixture_fini(&f);
 }
 
-/* ── allocation failures ── */
-
-/* Fails each allocation of a build in turn. The query gets SERVFAIL, never outdated data, and the next one succeeds. */
-static void test_build_survives_allocation_failure(void **state)
-{
-    static const struct test_query queries[] = {{.name = "a.web.service.local", .type = DNS_TXT},
-                                                {.name = "web.service.local", .type = DNS_A},
-                                                {.name = "blue.web.service.local", .type = DNS_A},
-                                                {.name = "_web._blue.service.local", .type = DNS_SRV},
-                                                {.name = "1.0.0.10.in-addr.arpa", .type = DNS_PTR}};
-    for (size_t k = 0; k < sizeof(queries) / sizeof(queries[0]); k++) {
-        bool has_failed = true;
-        for (unsigned n = 0; has_failed; n++) {
-            dns_fixture_init(&f, &(struct dns_fixture_options){.policy = {.ttl_s = 5, .answer = ANSWER_BALANCED}});
-            dns_fixture_add(&f, "web", &(struct test_instance){.id = "a", .address = "10.0.0.1", .tags = {"blue"}});
-            dns_fixture_add(&f, "web", &(struct test_instance){.id = "b", .address = "10.0.0.2", .weight = 2});
-            dns_fixture_flush(&f);
-            heap_fail_at(n);
-            dns_fixture_query(&f, &queries[k]);
-            has_failed = heap_reset();
-            assert_true(has_failed || n >= 3);
-            assert_int_equal(test_header_parse(f.packet).flags & DNS_RCODE_MASK, has_failed ? DNS_SERVFAIL : 0);
-            dns_fixture_query(&f, &queries[k]);
-            assert_true(test_header_parse(f.packet).an > 0);
-            dns_fixture_fini(&f);
-        }
-    }
-}
-
 /* The zone file has a name below the instance's name, which therefore already exists as an empty non-terminal. */
 static void test_id_above_a_static_name(void **state)
 {
@@ -360,8 +330,17 @@ static void test_stalled_worker_bounds_retired_memory(void **state)
         assert_true(answer_db_retired(f.answer_db) < 2 * PUBLISH_RETIRED_MAX + (1 << 20));
     }
     assert_true(n_stalled > 0);
+    assert_int_not_equal(publish_stalled_since_ms(f.publisher), 0);
+    assert_in_range(publish_next_ms(f.publisher), f.now_ms + 1, f.now_ms + 1000); /* It neither spins nor gives up. */
+
+    add("late", "a", 0);
+    assert_int_equal(dns_fixture_flush(&f), ERR_UNAVAILABLE);
+    assert_int_equal(query(0, "late.service.local"), -DNS_NXDOMAIN);
+
     answer_reader_offline(answer_db_reader(f.answer_db, 1));
     assert_int_equal(dns_fixture_flush(&f), 0);
+    assert_int_equal(publish_stalled_since_ms(f.publisher), 0);
+    assert_int_equal(query(0, "late.service.local"), 1);
     assert_int_equal(answer_db_retired(f.answer_db), 0);
     dns_fixture_fini(&f);
 }
@@ -380,7 +359,6 @@ int main(void)
         cmocka_unit_test(test_entries_survive_table_growth),
         cmocka_unit_test(test_idle_templates_are_evicted),
         cmocka_unit_test(test_pick_by_id),
-        cmocka_unit_test(test_build_survives_allocation_failure),
         cmocka_unit_test(test_id_above_a_static_name),
         cmocka_unit_test(test_stalled_worker_bounds_retired_memory),
     };

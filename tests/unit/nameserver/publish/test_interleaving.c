@@ -110,7 +110,7 @@ static void reload(char *text)
     o.regions.local = o.regions.n > 0 ? o.regions.regions[0].name : NULL;
     /* Like the server, hide a service whose name the zone file defines. */
     dns_fixture_reserve(&f, (const char *[]){"web"}, strncmp(record, "web ", 4) == 0);
-    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    dns_fixture_configure(&f, &o);
 }
 
 static void change(char *text)

@@ -112,8 +112,7 @@ static void test_longest_prefix_match(void **state)
                     generated[i].subnets[generated[i].n_subnets++] = subnet;
             }
         }
-        struct regions *r;
-        assert_int_equal(regions_new(&(struct regions_options){.regions = generated, .n = n}, &r), 0);
+        struct regions *r = regions_new(&(struct regions_options){.regions = generated, .n = n});
         for (int i = 0; i < 200; i++) {
             uint8_t address[16];
             bool is_v6 = i % 2 == 1;
@@ -532,7 +531,7 @@ static void test_region_of_a_registration(void **state)
     expect_region("new", "172.16.0.1", NULL, "none");
     struct dns_fixture_options o = three_regions();
     o.regions.local = "us";
-    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    dns_fixture_configure(&f, &o);
     expect_region("new", "172.16.0.1", NULL, "us");
     expect_region("new", "172.16.0.1", "AP", "ap");
     expect_region("new", "10.1.0.1", NULL, "none");
@@ -546,17 +545,17 @@ static void test_own_region_and_reload(void **state)
     query_from(clients[0]);
     struct dns_fixture_options o = three_regions();
     o.regions.local = "us";
-    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    dns_fixture_configure(&f, &o);
     struct query_result a = query_from("172.16.0.1");
     assert_int_equal(answer_region(&a), 2);
     add_subnet(&configured[0], "172.16.0.0", 16); /* Add a subnet to US. */
     configured[1].subnets[0].address[1] = 9;      /* Move EU to 10.9.0.0/16, which leaves eu1 without a region. */
-    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    dns_fixture_configure(&f, &o);
     a = query_from("10.9.0.1");
     assert_int_equal(a.n, 2);
     assert_int_equal(answer_region(&a), 1);
     o.regions.n = 0;
-    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    dns_fixture_configure(&f, &o);
     assert_int_equal(query_from(clients[0]).n, 6);
     dns_fixture_fini(&f);
 }
@@ -574,7 +573,7 @@ static void test_renumbering_never_changes_the_region(void **state)
     }
     assert_int_equal(dns_fixture_flush(&f), 0);
     strcpy(configured[2].name, "zz"); /* EU was region 2, which is now US. */
-    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    dns_fixture_configure(&f, &o);
     assert_true(publish_is_catching_up(f.publisher));
     for (int round = 0; round < 8; round++) {
         for (int i = 0; i < N; i++) {
@@ -668,32 +667,6 @@ static void test_malformed_subnet(void **state)
     dns_fixture_fini(&f);
 }
 
-/* ── allocation failures ── */
-
-static void test_build_survives_allocation_failure(void **state)
-{
-    unsigned failures = 0;
-    for (unsigned n = 0;; n++) {
-        setup();
-        query_from(clients[0]);
-        dns_fixture_report(&f, "web", "eu1", CHECK_CRITICAL);
-        heap_fail_at(n);
-        int rc = dns_fixture_flush(&f);
-        bool has_failed = heap_reset();
-        failures += has_failed;
-        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
-        assert_int_equal(query_from(clients[0]).n, 2);
-        for (int i = 0; i < 20; i++) {
-            struct query_result a = query_from(clients[1]);
-            assert_true(answer_region(&a) > 0);
-        }
-        dns_fixture_fini(&f);
-        if (!has_failed)
-            break;
-    }
-    assert_true(failures >= 2);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -714,7 +687,6 @@ int main(void)
         cmocka_unit_test(test_renumbering_never_changes_the_region),
         cmocka_unit_test(test_client_subnet),
         cmocka_unit_test(test_malformed_subnet),
-        cmocka_unit_test(test_build_survives_allocation_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -43,7 +43,7 @@ static int teardown(void **state)
 static void join_cluster(void)
 {
     nodes = (struct node_list){.self = &self, .find = find_node, .feature_level = FEATURE_LEVEL_OWN};
-    assert_int_equal(publish_nodes(f.publisher, &nodes, &own_addresses), 0);
+    publish_nodes(f.publisher, &nodes, &own_addresses);
 }
 
 /* Returns the node of the new spec or "none", followed by its flags. Returns the message if it is refused. */
@@ -95,7 +95,7 @@ static void first_instance_of_a_service_gets_the_region_of_the_server(void **sta
 {
     static const struct config_region regions[] = {{.name = "eu"}, {.name = "us"}};
     const struct dns_fixture_options o = {.regions = {.regions = regions, .n = 2, .local = "eu"}};
-    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    dns_fixture_configure(&f, &o);
     struct spec_input in = {.address = "10.0.0.9", .port = "80"};
     struct instance_spec *spec;
     assert_int_equal(publish_spec_new(f.publisher, "web", &in, &spec, NULL), 0);

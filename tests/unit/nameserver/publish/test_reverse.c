@@ -41,7 +41,7 @@ static bool mark_seen(void *arg, const struct member *m)
     return true;
 }
 
-/* Randomly adds, replaces and removes many members with a few hashes, with occasional allocation failures. */
+/* Randomly adds, replaces and removes many members with a few hashes. */
 static void test_index_matches_model(void **state)
 {
     struct member_index *a = calloc(1, sizeof(*a));
@@ -58,10 +58,8 @@ static void test_index_matches_model(void **state)
             member_index_replace(a, hash, member_at(k, *at - 1U), is_wanted ? member_at(k, 2U - *at) : NULL, &batch);
             *at = is_wanted ? (uint8_t)(3 - *at) : 0;
         } else if (is_wanted) {
-            heap_fail_at(rng_below(&rng, 8) == 0 ? 0 : 1000);
-            int rc = member_index_add(a, hash, member_at(k, 0), &batch);
-            assert_int_equal(rc, heap_reset() ? ERR_NOMEM : 0);
-            *at = rc == 0;
+            member_index_add(a, hash, member_at(k, 0), &batch);
+            *at = 1;
         }
         uint8_t seen[INSTANCES] = {0};
         member_index_each(a, hash, mark_seen, seen);
@@ -79,7 +77,7 @@ static void test_index_is_compact(void **state)
     struct member_index *a = calloc(1, sizeof(*a));
     struct retire_batch batch = {0};
     for (uint32_t i = 0; i < MEMBERS_MAX; i++)
-        assert_int_equal(member_index_add(a, member_index_hash(&i, sizeof(i), 7), member_at(i, 0), &batch), 0);
+        member_index_add(a, member_index_hash(&i, sizeof(i), 7), member_at(i, 0), &batch);
     retire_free_all(&batch);
     assert_in_range(heap_bytes() - before, 8L * MEMBERS_MAX, 16L * MEMBERS_MAX);
     for (uint32_t i = 0; i < MEMBERS_MAX; i++)
@@ -232,15 +230,15 @@ static void test_static_name_takes_precedence(void **state)
         assert_string_equal(query_ptr("8.0.0.10.in-addr.arpa"), "NOERROR n8.web.service.local./5");
         assert_string_equal(query_ptr("9.0.0.10.in-addr.arpa"), "NOERROR n9.web.service.local./5");
         assert_string_equal(query_ptr("10.0.0.10.in-addr.arpa"), "NXDOMAIN");
-        assert_int_equal(dns_fixture_configure(&f, &o), 0);
+        dns_fixture_configure(&f, &o);
         dns_fixture_advance(&f, 10000);
     }
     struct publish_lookup owner;
     struct dns_name name;
     assert_int_equal(dns_name_parse(NAME, &name, NULL), 0);
-    assert_int_equal(publish_lookup(f.publisher, &name, &owner), 0);
+    publish_lookup(f.publisher, &name, &owner);
     assert_int_equal(owner.n_at_address, 0);
-    assert_int_equal(dns_fixture_configure(&f, &(struct dns_fixture_options){0}), 0);
+    dns_fixture_configure(&f, &(struct dns_fixture_options){0});
     assert_string_equal(query_ptr(NAME), "NOERROR n5.web.service.local./5");
     dns_fixture_fini(&f);
 }
@@ -290,30 +288,16 @@ static void test_removed_address_is_forwarded(void **state)
     dns_fixture_fini(&f);
 }
 
-/* Fails each allocation in turn while instances register, change address and are queried. No PTR record may be missing
- * or left over. */
-static void test_index_survives_allocation_failure(void **state)
+/* One instance takes over the address of another before the flush. No PTR record may be missing or left over. */
+static void test_address_passes_between_instances(void **state)
 {
-    static const struct dns_fixture_heap heap = {heap_fail_at, heap_reset};
-    unsigned failures = 0;
-    for (unsigned n = 0; n < 30; n++) {
-        setup();
-        f.heap = &heap;
-        add("web", "a", "10.0.0.5");
-        f.fail_effects_at = n;
-        add("web", "b", "10.0.0.5,2001:db8::5");
-        add("web", "a", "10.0.0.6,2001:db8::6");
-        f.fail_effects_at = 0;
-        heap_fail_at(n);
-        int rc = dns_fixture_flush(&f);
-        bool has_failed = heap_reset();
-        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
-        failures += has_failed;
-        assert_string_equal(query_ptr(NAME), "NOERROR b.web.service.local./5");
-        assert_string_equal(query_ptr("6.0.0.10.in-addr.arpa"), "NOERROR a.web.service.local./5");
-        dns_fixture_fini(&f);
-    }
-    assert_in_range(failures, 3, 20);
+    setup();
+    add("web", "a", "10.0.0.5");
+    add("web", "b", "10.0.0.5,2001:db8::5");
+    add("web", "a", "10.0.0.6,2001:db8::6");
+    assert_string_equal(query_ptr(NAME), "NOERROR b.web.service.local./5");
+    assert_string_equal(query_ptr("6.0.0.10.in-addr.arpa"), "NOERROR a.web.service.local./5");
+    dns_fixture_fini(&f);
 }
 
 int main(void)
@@ -328,7 +312,7 @@ int main(void)
         cmocka_unit_test(test_static_name_takes_precedence),
         cmocka_unit_test(test_unknown_addresses_are_forwarded),
         cmocka_unit_test(test_removed_address_is_forwarded),
-        cmocka_unit_test(test_index_survives_allocation_failure),
+        cmocka_unit_test(test_address_passes_between_instances),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -134,9 +134,7 @@ static void changed_regions_reset_spillover(void **state)
     report(0, 6, CHECK_CRITICAL);
     advance(SPILLOVER_REPORT_MS);
     reported[0] = '\0';
-    assert_int_equal(dns_fixture_configure(
-                         &f, &(struct dns_fixture_options){.regions = {.regions = &only, .n = 1, .threshold = 70}}),
-                     0);
+    dns_fixture_configure(&f, &(struct dns_fixture_options){.regions = {.regions = &only, .n = 1, .threshold = 70}});
     assert_int_equal(publish_spillover_count(f.publisher, EU), 0);
     advance(SPILLOVER_REPORT_MS);
     assert_string_equal(reported, "");

@@ -42,8 +42,7 @@ static int setup(void **state)
     assert_int_equal(dns_fixture_flush(&f->dns), 0);
     f->loop = ev_loop_new(0);
     f->acl.allows_all = true;
-    assert_int_equal(forwarder_new(f->loop, answer_db_reader(f->dns.answer_db, 0), &disabled_log, 8, 1, &f->forwarder),
-                     0);
+    f->forwarder = forwarder_new(f->loop, answer_db_reader(f->dns.answer_db, 0), &disabled_log, 8, 1);
     const struct tcp_deps deps = {.log = &disabled_log,
                                   .loop = f->loop,
                                   .reader = answer_db_reader(f->dns.answer_db, 0),
@@ -51,12 +50,12 @@ static int setup(void **state)
                                   .out_of_zone = &f->forward_acl,
                                   .forwarder = f->forwarder,
                                   .counters = &f->counters};
-    assert_int_equal(tcp_new(&deps, &options, 1, &f->tcp), 0);
+    f->tcp = tcp_new(&deps, &options, 1);
     f->listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
     assert_int_equal(bind(f->listener, (struct sockaddr *)&at, len), 0);
     assert_int_equal(listen(f->listener, 10), 0);
     assert_int_equal(getsockname(f->listener, (struct sockaddr *)&at, &len), 0);
-    assert_int_equal(tcp_listen(f->tcp, f->listener), 0);
+    tcp_listen(f->tcp, f->listener);
     f->client = socket(AF_INET, SOCK_STREAM, 0);
     assert_int_equal(connect(f->client, (struct sockaddr *)&at, len), 0);
     *state = f;

@@ -1,5 +1,5 @@
-/* Tests the etcd client without an etcd server: option validation, unreachable endpoints and allocation failures. The
- * tests against real members are in tests/conformance. */
+/* Tests the etcd client without an etcd server: option validation and unreachable endpoints. The tests against real
+ * members are in tests/conformance. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,6 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/array.h"
 #include "base/buf.h"
 #include "base/io/clock.h"
 #include "platform/etcd/io/client_private.h"
@@ -172,28 +173,17 @@ static void free_does_not_run_callbacks(void **state)
     assert_int_equal(heap_live(), live);
 }
 
-static void allocation_failure_is_reported(void **state)
+static void oversized_transaction_is_not_encoded(void **state)
 {
-    struct etcd *client;
-    struct call_result a;
-    struct etcd_watch w = {.key = "a", .key_len = 1};
-    long live = heap_live();
-    for (unsigned n = 0;; n++) {
-        heap_fail_at(n);
-        int rc = open_client("127.0.0.1:1", NULL, &client, NULL);
-        if (!heap_reset())
-            break;
-        assert_int_equal(rc, ERR_NOMEM);
-        assert_int_equal(heap_live(), live);
-    }
-    heap_fail_from(0);
-    read_key(client, 5000, &a);
-    assert_null(client->vtable->watch(client, &w, &(struct etcd_watch_handler){&a, on_events, on_ended}));
-    heap_reset();
-    await(&a);
-    assert_int_equal(a.code, ERR_UNAVAILABLE);
-    assert_string_equal(a.reason, "out of memory");
-    etcd_client_free(client);
+    static char value[1 << 20];
+    struct etcd_op puts[64];
+    struct arena arena = {0};
+    struct etcd_bytes message;
+    for (size_t i = 0; i < ARRAY_LEN(puts); i++)
+        puts[i] = (struct etcd_op){.type = ETCD_PUT, .value = value, .value_len = sizeof(value)};
+    const struct etcd_txn txn = {.then = puts, .n_then = ARRAY_LEN(puts)};
+    assert_int_equal(etcd_encode_txn(&arena, &txn, &message), ERR_SPACE);
+    arena_fini(&arena);
 }
 
 /* ── watch events from a fake gRPC server ── */
@@ -330,7 +320,7 @@ int main(void)
         cmocka_unit_test(timeout_reports_connection_error),
         cmocka_unit_test(status_names_unreachable_member),
         cmocka_unit_test(free_does_not_run_callbacks),
-        cmocka_unit_test(allocation_failure_is_reported),
+        cmocka_unit_test(oversized_transaction_is_not_encoded),
         cmocka_unit_test(watch_skips_duplicate_revisions),
         cmocka_unit_test(denied_status_falls_back_to_alarms),
     };

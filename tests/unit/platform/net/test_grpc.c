@@ -12,7 +12,6 @@
 #include <cmocka.h>
 
 #include "platform/net/grpc_private.h"
-#include "tests/lib/c/heap.h"
 #include "tests/lib/fakes/grpc_target.h"
 
 #define BUFFERED_MAX (1 << 20)
@@ -322,34 +321,6 @@ static void flood_does_not_starve_event_loop(void **state)
     assert_true(iterations >= FLOOD / BYTES_PER_ITERATION_MAX);
 }
 
-static void allocation_failure_is_reported(void **state)
-{
-    struct fixture *f = *state;
-    grpc_free(f->grpc);
-    f->grpc = NULL;
-    for (unsigned n = 0;; n++) {
-        struct result r = {0};
-        long live = heap_live();
-        heap_fail_at(n);
-        int rc = open_client(f, "127.0.0.1", grpc_target_port(f->target), TIMEOUT_MS);
-        bool has_failed = heap_reset();
-        if (rc != 0) {
-            assert_int_equal(rc, ERR_NOMEM);
-            assert_int_equal(heap_live(), live);
-            f->grpc = NULL;
-            continue;
-        }
-        assert_false(has_failed);
-        run_until(f, &f->is_open);
-        struct grpc_request q = {.path = "/echo", .timeout_ms = TIMEOUT_MS};
-        heap_fail_at(0);
-        assert_null(grpc_call(f->grpc, &q, &(struct grpc_handler){.arg = &r, .ended = on_ended}));
-        heap_reset();
-        expect(f, "/echo", GRPC_OK, "hello");
-        return;
-    }
-}
-
 int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -366,7 +337,6 @@ int main(void)
         TEST(callbacks_may_cancel_and_free),
         TEST(connect_failure_reports_reason),
         TEST(flood_does_not_starve_event_loop),
-        TEST(allocation_failure_is_reported),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -39,7 +39,7 @@ static void iterations_are_counted_and_timed(void **state)
     struct fixture f = {.loop = ev_loop_new(0)};
     struct main_loop_callbacks callbacks = {.arg = &f, .end = on_end, .next_ms = always_due};
     struct main_loop_stats n;
-    assert_int_equal(main_loop_new(f.loop, &callbacks, &f.main_loop), 0);
+    f.main_loop = main_loop_new(f.loop, &callbacks);
     main_loop_stats(f.main_loop, &n);
     assert_int_equal(n.iterations, 0);
     ev_run(f.loop, 0);

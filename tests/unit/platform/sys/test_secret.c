@@ -59,20 +59,12 @@ static void read_error_names_the_option(void **state)
     expect_error(".", 8, ERR_IO, "key_file .: Is a directory");
 }
 
-static void allocation_failure_is_reported(void **state)
-{
-    heap_fail_at(0);
-    expect_error("key", 8, ERR_NOMEM, "out of memory");
-    assert_true(heap_reset());
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(file_may_have_the_maximum_size),
         cmocka_unit_test(longer_file_is_rejected),
         cmocka_unit_test(read_error_names_the_option),
-        cmocka_unit_test(allocation_failure_is_reported),
     };
     return cmocka_run_group_tests_name("secret files", tests, set_up, tear_down);
 }

@@ -1,4 +1,4 @@
-/* Tests the life cycle of the database and of its parts, with allocation failures. */
+/* Tests the life cycle of the database and of its parts. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -18,24 +18,11 @@ static struct dns_name name_of(const char *text)
     return name;
 }
 
-static void creation_survives_allocation_failure(void **state)
+static void database_frees_all_its_memory(void **state)
 {
     long before = heap_live();
-    for (unsigned n = 0;; n++) {
-        struct answer_db *db = NULL;
-        heap_fail_at(n);
-        int rc = answer_db_new(2, 1, &db);
-        bool has_failed = heap_reset();
-        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
-        answer_db_free(db);
-        assert_int_equal(heap_live(), before);
-        if (!has_failed)
-            break;
-    }
-    struct rrl *rrl = NULL;
-    heap_fail_at(0);
-    assert_int_equal(rrl_new(1, NULL, &rrl), ERR_NOMEM);
-    assert_true(heap_reset());
+    answer_db_free(answer_db_new(2, 1));
+    assert_int_equal(heap_live(), before);
 }
 
 static void readers_share_the_cache_budget(void **state)
@@ -45,8 +32,7 @@ static void readers_share_the_cache_budget(void **state)
         size_t megabytes;
     } cases[] = {{2, 128}, {32, 16}};
     for (size_t i = 0; i < 2; i++) {
-        struct answer_db *db;
-        assert_int_equal(answer_db_new(cases[i].n_readers, 1, &db), 0);
+        struct answer_db *db = answer_db_new(cases[i].n_readers, 1);
         assert_int_equal(answer_db_reader(db, 1)->cache.budget, cases[i].megabytes << 20);
         assert_int_not_equal(answer_db_reader(db, 0)->rng.state, answer_db_reader(db, 1)->rng.state);
         assert_int_not_equal(db->key, 0);
@@ -56,15 +42,11 @@ static void readers_share_the_cache_budget(void **state)
 
 static void host_addresses_are_replaced_as_a_whole(void **state)
 {
-    struct answer_db *db;
-    assert_int_equal(answer_db_new(1, 1, &db), 0);
+    struct answer_db *db = answer_db_new(1, 1);
     const struct balance_source source = {.address = {.high = 5}};
-    heap_fail_at(0);
-    assert_int_equal(answer_db_set_host(db, &source, 1), ERR_NOMEM);
-    assert_true(heap_reset());
     assert_int_equal(db->host->addresses.n[0], 0);
     assert_int_equal(answer_db_retired(db), 0);
-    assert_int_equal(answer_db_set_host(db, &source, 1), 0);
+    answer_db_set_host(db, &source, 1);
     assert_int_equal(db->host->addresses.sources[0][0].address.high, 5);
 
     size_t retired = answer_db_retired(db);
@@ -86,23 +68,14 @@ static size_t count_names(const struct table *t)
     return n;
 }
 
-static void failed_name_leaves_no_ancestors(void **state)
+static void removed_name_leaves_no_ancestors(void **state)
 {
-    struct answer_db *db;
     struct snapshot *snap;
-    assert_int_equal(answer_db_new(1, 1, &db), 0);
-    assert_int_equal(snapshot_new(0, 0, &snap), 0);
+    struct answer_db *db = answer_db_new(1, 1);
+    snap = snapshot_new(0, 0);
     const struct dns_name apex = name_of("t");
     const struct dns_name name = name_of("a.b.c.t");
-    struct answer_node *node;
-    for (unsigned n = 0;; n++) {
-        heap_fail_at(n);
-        int rc = snapshot_publish(db, snap, &apex, &name, 0, &(struct node_state){.tmpl = NULL}, &node);
-        if (!heap_reset())
-            break;
-        assert_int_equal(rc, ERR_NOMEM);
-        assert_int_equal(count_names(&snap->table), 0);
-    }
+    struct answer_node *node = snapshot_publish(db, snap, &apex, &name, 0, &(struct node_state){.tmpl = NULL});
     assert_int_equal(count_names(&snap->table), 4);
     snapshot_unpublish(db, snap, &apex, node);
     assert_int_equal(count_names(&snap->table), 0);
@@ -127,8 +100,7 @@ static void names_match_domains_at_label_boundaries(void **state)
         {.name = "x\\001a.b.c"}, /* Its last bytes are those of the domain. */
         {.name = "q.z"},         /* Its bytes are the last ones of the second domain. */
     };
-    struct snapshot *snap;
-    assert_int_equal(snapshot_new(2, 1, &snap), 0);
+    struct snapshot *snap = snapshot_new(2, 1);
     snap->domains[0].apex = name_of("a.b.c");
     snap->domains[1].apex = name_of("y\\001q.z");
     snap->domains[2].apex = name_of("dc2.a.b.c");
@@ -141,48 +113,37 @@ static void names_match_domains_at_label_boundaries(void **state)
     free(snap);
 }
 
-static void id_filter_survives_allocation_failure(void **state)
+static void id_filter_keeps_its_hashes_as_it_shrinks(void **state)
 {
     struct id_filter *filter = NULL;
     struct retire_batch batch = {0};
-    for (uint32_t hash = 2; hash < 200; hash++) {
-        heap_fail_at(0);
-        int rc = id_filter_add(&filter, hash, &batch);
-        assert_int_equal(rc, heap_reset() ? ERR_NOMEM : 0);
-        if (rc != 0)
-            assert_int_equal(id_filter_add(&filter, hash, &batch), 0);
-    }
-    heap_fail_from(0);
+    for (uint32_t hash = 2; hash < 200; hash++)
+        id_filter_add(&filter, hash, &batch);
     for (uint32_t hash = 2; hash < 200; hash++) {
         assert_true(id_filter_has(filter, hash));
         id_filter_remove(&filter, hash, &batch);
     }
-    assert_true(heap_reset());
     assert_null(filter);
     retire_free_all(&batch);
 }
 
-static void template_source_fails_until_it_is_reset(void **state)
+static void reset_empties_a_template_source(void **state)
 {
     struct template_source source;
     template_source_init(&source);
-    for (uint16_t type = 1; type <= TEMPLATE_SETS_MAX; type++)
-        assert_non_null(template_source_begin_set(&source, type, 5));
-    assert_null(template_source_begin_set(&source, 100, 5));
-    assert_null(template_source_begin_rr(&source));
-    struct response_template *t;
-    assert_int_equal(template_new(&source, &t), ERR_NOMEM);
-
+    for (uint16_t type = 1; type <= ZONE_TYPES_MAX; type++)
+        template_source_begin_set(&source, type, 5);
+    template_source_begin_rr(&source);
     source.has_records = true;
     source.is_nxdomain = true;
     source.is_failing_over = true;
     source.ede_len = EDE_FIXED;
     template_source_limit_expiry(&source, 5);
     template_source_reset(&source);
-    assert_int_equal(template_new(&source, &t), 0);
+    struct response_template *t = template_new(&source);
     assert_false(t->has_records || t->is_nxdomain || t->is_failing_over);
     assert_true(t->ede_len == 0 && t->expiry_ms == UINT64_MAX && t->salt == 0);
-    template_free(t);
+    free(t);
     template_source_fini(&source);
 }
 
@@ -213,27 +174,22 @@ static bool is_cached(uint64_t key)
 
 static void full_bucket_replaces_an_entry(void **state)
 {
-    for (int has_memory = 0; has_memory < 2; has_memory++) {
-        long before = heap_live();
-        assert_int_equal(cache_init(&cache, 1000), 0);
-        for (uint64_t variant = 0; variant < CACHE_WAYS; variant++)
-            store(key_of(5, variant), 10, false, 0);
-        if (!has_memory)
-            heap_fail_from(0);
-        const struct template_entry *added = cache_add(&cache, key_of(5, CACHE_WAYS), &rng);
-        heap_reset();
-        assert_ptr_equal(cache_find(&cache, key_of(5, CACHE_WAYS)), added);
-        assert_null(added->cached);
-        assert_int_equal(cache.n, CACHE_WAYS - 1);
-        assert_int_equal(cache.mask + 1, has_memory ? CACHE_BUCKETS_MAX : 1024);
-        cache_fini(&cache);
-        assert_int_equal(heap_live(), before);
-    }
+    long before = heap_live();
+    cache_init(&cache, 1000);
+    for (uint64_t variant = 0; variant < CACHE_WAYS; variant++)
+        store(key_of(5, variant), 10, false, 0);
+    const struct template_entry *added = cache_add(&cache, key_of(5, CACHE_WAYS), &rng);
+    assert_ptr_equal(cache_find(&cache, key_of(5, CACHE_WAYS)), added);
+    assert_null(added->cached);
+    assert_int_equal(cache.n, CACHE_WAYS - 1);
+    assert_int_equal(cache.mask + 1, CACHE_BUCKETS_MAX);
+    cache_fini(&cache);
+    assert_int_equal(heap_live(), before);
 }
 
 static void used_template_gets_a_second_chance(void **state)
 {
-    assert_int_equal(cache_init(&cache, 30), 0);
+    cache_init(&cache, 30);
     store(key_of(1, 0), 10, true, 0);
     store(key_of(2, 0), 10, false, 0);
     store(key_of(3, 0), 10, false, 0);
@@ -249,7 +205,7 @@ static void used_template_gets_a_second_chance(void **state)
 
 static void second_chances_are_limited(void **state)
 {
-    assert_int_equal(cache_init(&cache, 100), 0);
+    cache_init(&cache, 100);
     for (uint64_t i = 0; i < 100; i++)
         store(key_of(i, 0), 1, true, 0);
     store(key_of(100, 0), 1, true, 0);
@@ -260,7 +216,7 @@ static void second_chances_are_limited(void **state)
 
 static void idle_templates_expire(void **state)
 {
-    assert_int_equal(cache_init(&cache, 1000), 0);
+    cache_init(&cache, 1000);
     for (uint64_t i = 0; i < 100; i++)
         store(key_of(i, 0), 1, i >= 10, 500);
     cache_sweep(&cache, 500 + CACHE_IDLE_MS - 1);
@@ -288,7 +244,7 @@ static void name_table_grows_at_three_fifths(void **state)
     table_init(&table);
     for (uint32_t i = 0; i < 100; i++) {
         nodes[i].hash = i;
-        assert_int_equal(table_insert(&table, &nodes[i], &batch), 0);
+        table_insert(&table, &nodes[i], &batch);
         uint32_t expected = 16;
         if (i >= 9)
             expected = 32;
@@ -302,13 +258,13 @@ static void name_table_grows_at_three_fifths(void **state)
     }
     for (int i = 0; i < 1000; i++) { /* A tombstone is reused. */
         table_remove(&table, &nodes[7]);
-        assert_int_equal(table_insert(&table, &nodes[7], &batch), 0);
+        table_insert(&table, &nodes[7], &batch);
     }
     assert_int_equal(table.shards[0].n_used, 100);
     for (uint32_t i = 100; i < 1000; i++) { /* Other tombstones are dropped instead of making the table grow. */
         table_remove(&table, &nodes[7]);
         nodes[7].hash = i;
-        assert_int_equal(table_insert(&table, &nodes[7], &batch), 0);
+        table_insert(&table, &nodes[7], &batch);
     }
     assert_int_equal(table.shards[0].n_live, 100);
     assert_int_equal(table.shards[0].slots->mask + 1, 512);
@@ -330,7 +286,7 @@ static void names_with_equal_hashes_are_compared_entirely(void **state)
         struct table table;
         struct retire_batch batch = {0};
         table_init(&table);
-        assert_int_equal(table_insert(&table, n, &batch), 0);
+        table_insert(&table, n, &batch);
         assert_true(table_guess_matches(n, name.wire, name.wire, name.len));
         assert_false(table_guess_matches(n, name.wire, name.wire, name.len - 1U));
         assert_ptr_equal(table_get(&table, 0, &name, n->n_loose), n);
@@ -359,7 +315,7 @@ static void id_filter_keeps_its_load_within_bounds(void **state)
     struct id_filter *filter = NULL;
     struct retire_batch batch = {0};
     for (uint32_t n = 1; n <= 200; n++) {
-        assert_int_equal(id_filter_add(&filter, n + 1, &batch), 0);
+        id_filter_add(&filter, n + 1, &batch);
         uint32_t expected = 4;
         while (4 * n > 3 * expected)
             expected *= 2;
@@ -397,12 +353,12 @@ static void member_index_stops_guesses_and_shrinks(void **state)
     struct member_index *index = calloc(1, sizeof(*index));
     struct retire_batch batch = {0};
     const struct member *single = (void *)&memory[0];
-    assert_int_equal(member_index_add(index, SINGLE, single, &batch), 0);
+    member_index_add(index, SINGLE, single, &batch);
     long bytes = heap_bytes();
     for (uint32_t i = 1; i < N; i++) {
         struct member *m = (void *)&memory[i];
         m->order = i;
-        assert_int_equal(member_index_add(index, SHARED, m, &batch), 0);
+        member_index_add(index, SHARED, m, &batch);
         int left = 1;
         member_index_each(index, SHARED, count_down, &left);
         assert_int_equal(left, 0);
@@ -411,12 +367,8 @@ static void member_index_stops_guesses_and_shrinks(void **state)
     assert_int_equal(member_index_guess(index, (const uint32_t[]){SHARED, ABSENT, SINGLE, UINT32_MAX}, 4, guesses), 1);
     assert_ptr_equal(guesses[0], single);
 
-    for (uint32_t i = 2; i < N; i++) {
-        if (i < 900) /* The block stays large, and shrinks later. */
-            heap_fail_from(0);
+    for (uint32_t i = 2; i < N; i++)
         member_index_replace(index, SHARED, (void *)&memory[i], NULL, &batch);
-        heap_reset();
-    }
     retire_free_all(&batch);
     assert_in_range(heap_bytes() - bytes, 1, 1000);
     member_index_fini(index);
@@ -450,8 +402,7 @@ static struct response_template *build_template(const struct set_case *c)
     }
     rr->weight += c->is_weighted;
     rr->priority = c->has_two_groups;
-    struct response_template *t;
-    assert_int_equal(template_new(&source, &t), 0);
+    struct response_template *t = template_new(&source);
     template_source_fini(&source);
     return t;
 }
@@ -482,7 +433,7 @@ static void rrsets_are_copied_as_cheaply_as_their_order_allows(void **state)
         uint32_t period = first->n_slots > 0 ? first->n_slots : first->n;
         assert_int_equal(set->wrap % period, 0);
         assert_true(set->wrap > UINT32_MAX - period);
-        template_free(t);
+        free(t);
     }
     assert_int_equal(heap_live(), before);
 }
@@ -490,13 +441,13 @@ static void rrsets_are_copied_as_cheaply_as_their_order_allows(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(creation_survives_allocation_failure),
+        cmocka_unit_test(database_frees_all_its_memory),
         cmocka_unit_test(readers_share_the_cache_budget),
         cmocka_unit_test(host_addresses_are_replaced_as_a_whole),
-        cmocka_unit_test(failed_name_leaves_no_ancestors),
+        cmocka_unit_test(removed_name_leaves_no_ancestors),
         cmocka_unit_test(names_match_domains_at_label_boundaries),
-        cmocka_unit_test(id_filter_survives_allocation_failure),
-        cmocka_unit_test(template_source_fails_until_it_is_reset),
+        cmocka_unit_test(id_filter_keeps_its_hashes_as_it_shrinks),
+        cmocka_unit_test(reset_empties_a_template_source),
         cmocka_unit_test(full_bucket_replaces_an_entry),
         cmocka_unit_test(used_template_gets_a_second_chance),
         cmocka_unit_test(second_chances_are_limited),

@@ -64,7 +64,7 @@ static void insert_or_remove(unsigned i)
         return;
     }
     nodes[i] = node_new(&name, weak_hash(i), name.len - 15);
-    assert_int_equal(table_insert(&table, nodes[i], &batch), 0);
+    table_insert(&table, nodes[i], &batch);
 }
 
 static void count_node(void *arg, struct answer_node *n)
@@ -119,11 +119,11 @@ static void static_and_dynamic_names_match_differently(void **state)
     table_init(&table);
     struct answer_node *static_node = node_new(&other, 9, 0);
     atomic_store(&static_node->tmpl, NULL); /* Make the node an empty non-terminal. */
-    assert_int_equal(table_insert(&table, static_node, &batch), 0);
+    table_insert(&table, static_node, &batch);
     assert_ptr_equal(find(&other, 9), static_node);
     assert_null(find(&name, 9));
     struct answer_node *dynamic = node_new(&name, 9, 4);
-    assert_int_equal(table_insert(&table, dynamic, &batch), 0);
+    table_insert(&table, dynamic, &batch);
     assert_ptr_equal(find(&other, 9), dynamic);
     assert_ptr_equal(find(&name, 9), dynamic);
     assert_int_equal(dns_name_parse("a-b.my-zone", &other, NULL), 0);
@@ -145,7 +145,7 @@ static void reserve_prevents_resize(void **state)
     retire_free_all(&batch);
     struct table original = table;
     table_init(&table);
-    assert_int_equal(table_reserve(&table, &original), 0);
+    table_reserve(&table, &original);
     struct answer_node *original_nodes[NAMES];
     memcpy(original_nodes, nodes, sizeof(original_nodes));
     memset(nodes, 0, sizeof(nodes));

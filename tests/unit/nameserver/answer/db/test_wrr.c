@@ -23,16 +23,16 @@ static void count(const struct wrr_schedule *s)
 static void equal_weights_need_no_slots(void **state)
 {
     struct wrr_schedule s;
-    assert_int_equal(wrr_init(&s, (uint32_t[]){7, 7, 7}, 3), 0);
+    wrr_init(&s, (uint32_t[]){7, 7, 7}, 3);
     assert_int_equal(s.n, 0);
-    assert_int_equal(wrr_init(&s, (uint32_t[]){65535}, 1), 0);
+    wrr_init(&s, (uint32_t[]){65535}, 1);
     assert_int_equal(s.n, 0);
 }
 
 static void small_weights_are_exact(void **state)
 {
     struct wrr_schedule s;
-    assert_int_equal(wrr_init(&s, (uint32_t[]){30, 10, 50, 20}, 4), 0);
+    wrr_init(&s, (uint32_t[]){30, 10, 50, 20}, 4);
     assert_int_equal(s.n, 11);
     count(&s);
     assert_memory_equal(counts, ((uint32_t[]){3, 1, 5, 2}), 4 * sizeof(counts[0]));
@@ -42,7 +42,7 @@ static void small_weights_are_exact(void **state)
 static void large_weights_are_scaled(void **state)
 {
     struct wrr_schedule s;
-    assert_int_equal(wrr_init(&s, (uint32_t[]){65535, 32768, 1}, 3), 0);
+    wrr_init(&s, (uint32_t[]){65535, 32768, 1}, 3);
     assert_int_equal(s.n, WRR_SLOTS);
     count(&s);
     assert_int_equal(counts[2], 1); /* A share below one slot is rounded up. */
@@ -59,7 +59,7 @@ static void every_member_gets_a_slot(void **state)
     for (int i = 0; i < 5000; i++)
         sum += weights[i] = 1 + rng_below(&rng, 60000);
     struct wrr_schedule s;
-    assert_int_equal(wrr_init(&s, weights, 5000), 0);
+    wrr_init(&s, weights, 5000);
     assert_int_equal(s.n, 20000);
     count(&s);
     for (int i = 0; i < 5000; i++) {
@@ -74,7 +74,7 @@ static void slots_are_evenly_spaced(void **state)
 {
     static const uint32_t weights[] = {50, 20, 20, 5, 3, 1, 1};
     struct wrr_schedule s;
-    assert_int_equal(wrr_init(&s, weights, 7), 0);
+    wrr_init(&s, weights, 7);
     assert_int_equal(s.n, 100);
     for (uint32_t from = 0; from < 100; from++) {
         uint32_t in_window[7] = {0};
@@ -89,18 +89,11 @@ static void slots_are_evenly_spaced(void **state)
     wrr_fini(&s);
 }
 
-static void allocation_failure_does_not_leak(void **state)
+static void schedule_does_not_leak(void **state)
 {
     struct wrr_schedule s;
     long before = heap_live();
-    for (unsigned n = 0;; n++) {
-        heap_fail_at(n);
-        int rc = wrr_init(&s, (uint32_t[]){1, 2}, 2);
-        if (!heap_reset())
-            break;
-        assert_int_equal(rc, ERR_NOMEM);
-        assert_int_equal(heap_live(), before);
-    }
+    wrr_init(&s, (uint32_t[]){1, 2}, 2);
     wrr_fini(&s);
     assert_int_equal(heap_live(), before);
 }
@@ -108,7 +101,7 @@ static void allocation_failure_does_not_leak(void **state)
 static void expect_counts(const uint32_t *weights, uint32_t n, const uint32_t *expected)
 {
     struct wrr_schedule s;
-    assert_int_equal(wrr_init(&s, weights, n), 0);
+    wrr_init(&s, weights, n);
     count(&s);
     assert_memory_equal(counts, expected, n * sizeof(counts[0]));
     wrr_fini(&s);
@@ -136,7 +129,7 @@ static void step_is_coprime_and_near_the_golden_ratio(void **state)
 static void members_of_equal_weight_are_spread_over_the_cycle(void **state)
 {
     struct wrr_schedule s;
-    assert_int_equal(wrr_init(&s, (uint32_t[]){1, 1, 1, 1, 4}, 5), 0);
+    wrr_init(&s, (uint32_t[]){1, 1, 1, 1, 4}, 5);
     assert_memory_equal(s.slots, ((uint16_t[]){0, 4, 2, 4, 1, 4, 3, 4}), 8 * sizeof(s.slots[0]));
     wrr_fini(&s);
 }
@@ -152,7 +145,7 @@ int main(void)
         cmocka_unit_test(large_weights_are_scaled),
         cmocka_unit_test(every_member_gets_a_slot),
         cmocka_unit_test(slots_are_evenly_spaced),
-        cmocka_unit_test(allocation_failure_does_not_leak),
+        cmocka_unit_test(schedule_does_not_leak),
     };
     return cmocka_run_group_tests_name("schedule", tests, NULL, NULL);
 }
