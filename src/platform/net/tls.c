@@ -25,6 +25,9 @@
 
 #define PRIVATE_CAS_MAX  16    /* A file with more CAs counts as a public trust store. */
 #define CLIENT_CHAIN_MAX 16384 /* Bytes of the certificates that a client may present. */
+/* Measured with OpenSSL 3.0. A client that announces a huge ClientHello makes its handshake four times as large. */
+#define HANDSHAKE_BYTES   (48 * 1024)
+#define CERTIFICATE_BYTES 4096
 
 enum { FILE_CA, FILE_CERT, FILE_KEY, FILES };
 
@@ -454,6 +457,16 @@ int tls_handshake(struct tls_conn *c, struct err *e)
     if (rc != 1)
         return (int)translate_error(c, rc, errno, e);
     return 1;
+}
+
+size_t tls_extra_bytes(const struct tls_conn *c)
+{
+    if (c == NULL)
+        return 0;
+    if (!SSL_is_init_finished(c->ssl))
+        return HANDSHAKE_BYTES;
+    const STACK_OF(X509) *chain = SSL_get_peer_cert_chain(c->ssl);
+    return chain != NULL ? (size_t)sk_X509_num(chain) * CERTIFICATE_BYTES : 0;
 }
 
 bool tls_wants_write(const struct tls_conn *c)

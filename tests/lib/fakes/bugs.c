@@ -19,6 +19,7 @@
 #include "base/io/file.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
+#include "base/xalloc.h"
 #include "nameserver/answer/db/snapshot.h"
 #include "nameserver/publish/publish.h"
 
@@ -58,7 +59,7 @@ void __wrap_member_index_add(struct member_index *index, uint32_t hash, const st
     if (strcmp(id, "bug-overflow") == 0)
         overflow_stack(id);
     if (strcmp(id, "bug-exit") == 0)
-        _exit(EXIT_FAILURE);
+        exit_out_of_memory();
     if (strcmp(id, "bug-hang") == 0) {
         (void)!write(STDERR_FILENO, "hanging\n", strlen("hanging\n"));
         sleep(600);

@@ -140,6 +140,7 @@ void conn_charge_buffers(struct conn *conn)
     struct protocol_server *c = conn->server;
     size_t bytes = conn->in.cap + conn->out.len + conn->pending.buffered + watch_bytes(conn->client.watch);
 
+    bytes += tls_extra_bytes(conn->tls);
     admission_charge(&c->admission, &conn->admission, bytes - MIN(bytes, CONN_BYTES_FREE));
     for (;;) {
         struct admission_entry *victim = admission_take_excess(&c->admission);

@@ -56,6 +56,7 @@ void conn_handshake(struct slice *slice)
 
     if (rc == 0) {
         wait_for(c, tls_wants_write(c->tls) ? EV_WRITE : EV_READ);
+        conn_charge_buffers(c);
     } else if (rc > 0) {
         check_certificate(c);
         conn_mark_dirty(c);
