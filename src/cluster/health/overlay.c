@@ -15,6 +15,7 @@
 #include "cluster/store/record.h"
 #include "control/core/core.h"
 #include "model/registry/cluster/host.h"
+#include "model/registry/health/evidence.h"
 #include "model/registry/health/verdict.h"
 #include "model/registry/registry.h"
 #include "cluster/membership/messages.h"
@@ -136,7 +137,8 @@ static bool is_suspected_with_owner(const struct overlay *o, const struct instan
 static struct verdict local_verdict(const struct overlay *o, const struct instance *i)
 {
     struct evidence ev = instance_evidence(i, o->deps.time->now_ms);
-    silent_clients_add_evidence(&o->clients, i, &ev);
+    if (silent_clients_know(&o->clients, i))
+        evidence_add_client(&ev, silent_clients_observe(&o->clients, i));
     if (has_offline_host(o, i))
         ev.probed = (struct observation){SIGN_NO_REPLY, (uint32_t)owner_of(o, i)->info.unreachable_ms};
     ev.is_suspected |= is_suspected_with_owner(o, i);

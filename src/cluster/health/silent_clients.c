@@ -49,49 +49,45 @@ static struct last_heard *find_current(const struct silent_clients *s, const str
     return c->outage == s->outage && c->revision == i->revision && renew_timeout_ms(i->spec) != 0 ? c : NULL;
 }
 
-static uint64_t silent_ms(const struct silent_clients *s, const struct last_heard *c)
-{
-    return s->until_ms - c->since_ms;
-}
-
-static bool is_quiet(const struct silent_clients *s, const struct last_heard *c, const struct instance *i)
-{
-    return silent_ms(s, c) >= (uint64_t)renew_timeout_ms(i->spec) * PROBE_PERCENT / 100;
-}
-
-static const struct node *owner_of(const struct silent_clients *s, const struct instance *i)
-{
-    return node_of_info(s->deps->membership, i->remote_owner);
-}
-
 static bool has_live_owner(const struct silent_clients *s, const struct instance *i)
 {
-    const struct node *owner = owner_of(s, i);
+    const struct node *owner = node_of_info(s->deps->membership, i->remote_owner);
     return node_has_session(owner) && !node_is_self(owner) && !owner->heartbeat.has_failed;
 }
 
-static bool is_silent(const struct silent_clients *s, const struct last_heard *c, const struct instance *i)
+/* Returns whether it is time to probe. This and is_silent need a record that is current. */
+static bool is_quiet(const struct silent_clients *s, const struct instance *i)
 {
+    return s->until_ms - i->kept->heard.since_ms >= (uint64_t)renew_timeout_ms(i->spec) * PROBE_PERCENT / 100;
+}
+
+static bool is_silent(const struct silent_clients *s, const struct instance *i)
+{
+    const struct last_heard *c = &i->kept->heard;
     uint64_t limit_ms = renew_timeout_ms(i->spec);
     if (s->has_failed_nodes)
         limit_ms += limit_ms / 2;
     bool seems_dead = (c->open_ms != 0 || c->was_found_silent) && c->port != SIGN_SUCCESS;
-    bool may_renew_elsewhere = s->is_deaf && !seems_dead && node_has_session(owner_of(s, i));
-    return silent_ms(s, c) >= limit_ms && !may_renew_elsewhere;
+    bool has_owner = node_has_session(node_of_info(s->deps->membership, i->remote_owner));
+    bool may_renew_elsewhere = s->is_deaf && has_owner && !seems_dead;
+    return s->until_ms - c->since_ms >= limit_ms && !may_renew_elsewhere;
 }
 
-/* While etcd is only full, a live owner judges its clients, and may not know yet that it should notify its peers. A
- * client that this node has found silent stays so until there is a sign of life or a write, because the owner's first
- * report comes some time after its new session. After the outage, an open port is such a sign: this node may have been
- * the only one that did not hear the client. */
-static const struct last_heard *find_judged_client(const struct silent_clients *s, const struct instance *i)
+/* Returns whether this node judges the client itself, instead of leaving that to a live owner. */
+bool silent_clients_know(const struct silent_clients *s, const struct instance *i)
 {
     const struct last_heard *c = find_current(s, i);
-    if (c != NULL && c->was_found_silent && c->port != SIGN_SUCCESS)
-        return c;
-    bool is_port_open = c != NULL && c->port == SIGN_SUCCESS;
-    bool hears_owner = (s->has_etcd && !s->is_deaf) || (!s->is_listening && is_port_open);
-    return hears_owner && has_live_owner(s, i) ? NULL : c;
+    if (c == NULL)
+        return false;
+    if (!has_live_owner(s, i))
+        return true;
+    bool is_port_open = c->port == SIGN_SUCCESS;
+    if (c->was_found_silent && !is_port_open) /* The owner's first report comes some time after its new session. */
+        return true;
+    if (!s->is_listening && is_port_open) /* This node may have been the only one that did not hear the client. */
+        return false;
+    /* While etcd is only full, the owner judges its clients, and may not know yet that it should notify its peers. */
+    return !s->has_etcd || s->is_deaf;
 }
 
 void silent_clients_receive(struct silent_clients *s, const struct instance *i)
@@ -135,8 +131,8 @@ void silent_clients_update(struct silent_clients *s, struct instance *i)
         *c = (struct last_heard){
             .revision = i->revision, .outage = s->outage, .since_ms = s->until_ms, .port = SIGN_PENDING};
     }
-    c->was_found_silent = find_judged_client(s, i) != NULL && is_silent(s, c, i);
-    bool is_heard = !is_quiet(s, c, i) && (c->was_heard || !i->is_silent);
+    c->was_found_silent = silent_clients_know(s, i) && is_silent(s, i);
+    bool is_heard = !is_quiet(s, i) && (c->was_heard || !i->is_silent);
     if (s->is_deaf && c->port == SIGN_SUCCESS) /* All clients may use other nodes, so a port must stand in. */
         is_heard = true;
     const struct host_client *client = instance_client(i);
@@ -144,31 +140,21 @@ void silent_clients_update(struct silent_clients *s, struct instance *i)
         s->hears_any |= is_heard;
 }
 
-bool silent_clients_know(const struct silent_clients *s, const struct instance *i)
-{
-    return find_judged_client(s, i) != NULL;
-}
-
-static bool misses_reports_of_owner(const struct silent_clients *s, const struct instance *i)
-{
-    return s->is_deaf && has_live_owner(s, i);
-}
-
 bool silent_clients_missed_restart(const struct silent_clients *s, const struct instance *i)
 {
     const struct last_heard *c = find_current(s, i);
     bool is_port_open = c != NULL && c->port == SIGN_SUCCESS;
-    if (!is_port_open || !misses_reports_of_owner(s, i))
+    bool misses_reports_of_owner = s->is_deaf && has_live_owner(s, i);
+    if (!is_port_open || !misses_reports_of_owner)
         return false;
     const struct observation reported = instance_evidence(i, s->deps->time->now_ms).reported;
     bool has_opened_since = s->deps->time->now_ms - c->open_ms < reported.failing_ms;
     return reported.sign == SIGN_REFUSED && has_opened_since;
 }
 
-static bool needs_port_probe(const struct instance *i)
+static bool may_probe_port(const struct instance *i)
 {
-    return !spec_is_checked_by_server(i->spec, i->service->policy.check) && spec_has_keeper(i->spec) &&
-           spec_may_accept_tcp(i->spec);
+    return spec_has_keeper(i->spec) && spec_may_accept_tcp(i->spec);
 }
 
 static void on_port_result(void *arg, const struct instance *i, const struct probe_result *result)
@@ -192,31 +178,27 @@ static void on_port_result(void *arg, const struct instance *i, const struct pro
 
 void silent_clients_probe(struct silent_clients *s, struct confirmer *confirmer, const struct instance *i)
 {
-    const struct last_heard *c = find_judged_client(s, i);
-    if (c == NULL || !spec_has_keeper(i->spec) || !spec_may_accept_tcp(i->spec))
+    if (!silent_clients_know(s, i) || !may_probe_port(i))
         return;
-    if (s->is_deaf || is_quiet(s, c, i) || instance_is_overdue(i)) /* A deaf node must see the port while it is open. */
+    if (s->is_deaf || is_quiet(s, i) || instance_is_overdue(i)) /* A deaf node must see the port while it is open. */
         confirm_probe_port(confirmer, i, (struct port_listener){.on_result = on_port_result, .arg = s});
 }
 
-void silent_clients_add_evidence(const struct silent_clients *s, const struct instance *i, struct evidence *ev)
+struct client_observation silent_clients_observe(const struct silent_clients *s, const struct instance *i)
 {
-    const struct last_heard *c = find_judged_client(s, i);
-    if (c == NULL)
-        return;
-    if (is_silent(s, c, i))
-        ev->is_silent = true;
-    else if (c->was_heard)
-        ev->is_silent = false;
-    if (!ev->is_silent)
-        return;
-    ev->silent_ms = (uint32_t)MIN(silent_ms(s, c), UINT32_MAX);
-    if (s->blind_ms != 0)
-        ev->sighted_ms = (uint32_t)MIN(ev->sighted_ms, s->until_ms - s->blind_ms);
-    if (i->is_silent && instance_n_checks(i) > 0) /* This node runs the probe that the owner has stored. */
-        return;
-    ev->is_unanswered = c->port == SIGN_NO_REPLY && c->replied_ms == 0;
-    ev->replying_ms = c->replied_ms != 0 ? (uint32_t)(s->until_ms - c->replied_ms) : 0;
-    if (needs_port_probe(i))
-        ev->port = (struct observation){c->port, (uint32_t)(s->until_ms - MAX(c->since_ms, c->open_ms))};
+    const struct last_heard *c = &i->kept->heard;
+    bool runs_stored_probe = i->is_silent && instance_n_checks(i) > 0; /* The registry then has the results. */
+    bool is_checked = spec_is_checked_by_server(i->spec, i->service->policy.check);
+    return (struct client_observation){
+        .is_silent = is_silent(s, i),
+        .is_heard = c->was_heard,
+        .until_ms = s->until_ms,
+        .renewed_ms = c->since_ms,
+        .blind_ms = s->blind_ms,
+        .knows_address = !runs_stored_probe,
+        .has_timed_out = c->port == SIGN_NO_REPLY,
+        .replied_ms = c->replied_ms,
+        .knows_port = !runs_stored_probe && !is_checked && may_probe_port(i),
+        .port = {c->port, (uint32_t)(s->until_ms - MAX(c->since_ms, c->open_ms))},
+    };
 }

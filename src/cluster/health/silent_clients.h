@@ -1,4 +1,4 @@
-/* Gathers evidence about silent clients while etcd accepts no writes, as model/registry/lease/silent.h does otherwise.
+/* Observes silent clients while etcd accepts no writes, as model/registry/lease/silent.h does otherwise.
  * Clients then wander between the nodes, which refuse their renewals. Each node reports the renewals that it
  * receives to its peers, so that they can distinguish a silent client from a wandering one. */
 #ifndef CLUSTER_HEALTH_SILENT_CLIENTS_H
@@ -36,7 +36,8 @@ bool silent_clients_know(const struct silent_clients *s, const struct instance *
 /* Returns whether the agent has reported a refused connection to this node, which has since found the port open and
  * cannot hear the owner. The agent reports the recovery only until some node accepts it. */
 bool silent_clients_missed_restart(const struct silent_clients *s, const struct instance *i);
-/* Replaces what `ev` says about the client and the port, as far as this node knows better. */
-void silent_clients_add_evidence(const struct silent_clients *s, const struct instance *i, struct evidence *ev);
+/* Returns what the nodes have heard of the client, and what this one has seen of the port. Requires
+ * silent_clients_know. */
+struct client_observation silent_clients_observe(const struct silent_clients *s, const struct instance *i);
 
 #endif

@@ -15,7 +15,7 @@ uint32_t renew_timeout_ms(const struct instance_spec *d);
  * Returns true if the entry's timer needs rearming. */
 bool overdue_restart(struct entry *e, uint64_t now_ms);
 /* Returns whether a node that starts from this complete verdict counts the client as silent. A failed instance whose
- * client has already missed renewals gets no new RENEW_TIMEOUT, in which a stranger could take its address. */
+ * client has already missed renewals gets no new RENEW_TIMEOUT, in which another machine could take its address. */
 bool overdue_continues(const struct instance *i, struct verdict v);
 /* Marks the renewal as overdue, or the host as suspected, if a complete verdict says so. Call it after
  * overdue_restart for a lease that started without a renewal, as after a restart. */
