@@ -9,6 +9,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "dns/name.h"
+#include "dns/proto.h"
 
 struct zone_rdata {
     uint16_t len;
@@ -55,8 +56,12 @@ int zone_parse(const struct zone_source *source, const struct dns_name *apex, ui
 void zone_free(struct zone *z); /* Accepts NULL. */
 /* Returns the RRset with this lower-case owner and type, or NULL. The zone owns the result. */
 const struct zone_rrset *zone_find(const struct zone *z, const struct dns_name *owner_exact, uint16_t type);
-/* Returns true for the types that decide where a name leads: A, AAAA, CNAME, NS and DNAME. They hide a registered name
- * altogether. Any other RRset replaces only its own type. */
-bool zone_rrset_hides_service(const struct zone_rrset *set);
+
+/* Returns true for the types that decide where a name leads. They hide a registered name altogether. Any other RRset
+ * replaces only its own type. */
+static inline bool zone_type_hides_service(uint16_t type)
+{
+    return type == DNS_A || type == DNS_AAAA || type == DNS_CNAME || type == DNS_NS || type == DNS_DNAME;
+}
 
 #endif

@@ -364,9 +364,3 @@ const struct zone_rrset *zone_find(const struct zone *z, const struct dns_name *
     }
     return NULL;
 }
-
-bool zone_rrset_hides_service(const struct zone_rrset *set)
-{
-    uint16_t type = set->type;
-    return type == DNS_A || type == DNS_AAAA || type == DNS_CNAME || type == DNS_NS || type == DNS_DNAME;
-}

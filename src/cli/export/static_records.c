@@ -1,5 +1,6 @@
 #include "cli/export/static_records.h"
 
+#include <ldns/ldns.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,6 +9,7 @@
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "dns/name.h"
+#include "dns/zone.h"
 
 #define KEY_MAX (DNS_NAME_TEXT_MAX + 16)
 
@@ -55,10 +57,9 @@ static void add_line(struct static_records *r, const char *domain, const char *l
     size_t name_len = owner_len - suffix_len;
     add_key(r, type_key_of(line, name_len, type, key));
     add_key(r, type_key_of(line, name_len, "", key));
-    bool is_cut = is_ns || strcmp(type, "DNAME") == 0;
-    if (is_cut || strcmp(type, "A") == 0 || strcmp(type, "AAAA") == 0 || strcmp(type, "CNAME") == 0)
+    if (zone_type_hides_service((uint16_t)ldns_get_rr_type_by_name(type)))
         add_key(r, key_of("", line, name_len, key));
-    if (is_cut)
+    if (is_ns || strcmp(type, "DNAME") == 0)
         add_key(r, key_of(".", line, name_len, key));
 }
 

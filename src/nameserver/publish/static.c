@@ -258,7 +258,7 @@ static int by_owner(const void *a, const void *b)
 /* Returns true if the RRset makes its owner a name of the zone file alone. PTR is the address of a reverse name. */
 static bool takes_name(const struct builder *b, const struct zone_rrset *set)
 {
-    return zone_rrset_hides_service(set) || (b->domain->is_reverse && set->type == DNS_PTR);
+    return zone_type_hides_service(set->type) || (b->domain->is_reverse && set->type == DNS_PTR);
 }
 
 /* Publishes every owner name except the apex, which publish_apex handles. `sets` must be sorted by owner. */
@@ -309,7 +309,7 @@ static void publish_apex(struct builder *b)
 static bool zone_takes_name(const struct zone *z, const struct dns_name *name)
 {
     for (size_t i = 0; z != NULL && i < z->n; i++)
-        if (zone_rrset_hides_service(&z->rrsets[i]) && has_owner(&z->rrsets[i], name))
+        if (zone_type_hides_service(z->rrsets[i].type) && has_owner(&z->rrsets[i], name))
             return true;
     return false;
 }

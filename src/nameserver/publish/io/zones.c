@@ -34,7 +34,7 @@ static void reserve_zone(struct zones *n, const struct zone *z)
     char text[DNS_NAME_TEXT_MAX];
     for (size_t i = 0; i < z->n; i++) {
         relative_text(&z->rrsets[i].owner, &z->apex, text);
-        if (text[0] == '\0' || !zone_rrset_hides_service(&z->rrsets[i]))
+        if (text[0] == '\0' || !zone_type_hides_service(z->rrsets[i].type))
             continue;
         reserve(n, text);
     }
