@@ -1,6 +1,6 @@
 /* A recursive descent parser for RESP.
  *
- * The peer is untrusted, so every length is checked against a limit. A list grows as its elements arrive instead of
+ * The peer is untrusted, so every length is checked against a limit. A list or a string grows as it arrives instead of
  * being allocated at the announced size. */
 #include "client/reply.h"
 
@@ -123,14 +123,16 @@ static int read_bool(struct reply_source *s, struct reply *out, struct err *e)
     return 0;
 }
 
-static int read_bytes(struct reply_source *s, char *out, size_t len, struct err *e)
+/* Reads `len` bytes into the allocation *out, which starts as NULL. */
+static int read_bytes(struct reply_source *s, char **out, size_t len, struct err *e)
 {
     for (size_t received = 0; received < len;) {
         int rc = fill(s, e);
         if (rc != 0)
             return rc;
         size_t n = MIN(s->end - s->at, len - received);
-        memcpy(out + received, s->bytes + s->at, n);
+        *out = xrealloc(*out, received + n);
+        memcpy(*out + received, s->bytes + s->at, n);
         received += n;
         s->at += n;
     }
@@ -148,10 +150,9 @@ static int read_bulk(struct reply_source *s, struct reply *out, uint64_t *budget
     if ((uint64_t)len > *budget)
         return err_set(e, ERR_LIMIT, "the reply is too large");
     *budget -= (uint64_t)len;
-    out->text = xmalloc((size_t)len + CRLF_LEN);
     out->type = REPLY_TEXT;
     out->len = (size_t)len;
-    rc = read_bytes(s, out->text, out->len + CRLF_LEN, e);
+    rc = read_bytes(s, &out->text, out->len + CRLF_LEN, e);
     if (rc != 0)
         return rc;
     if (memcmp(out->text + out->len, "\r\n", CRLF_LEN) != 0)

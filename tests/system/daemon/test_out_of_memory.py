@@ -151,6 +151,26 @@ def test_floods_on_all_ports_fit_the_stated_limit(server):
         assert_serves(s)
 
 
+def test_unread_responses_for_envoy_keep_no_parsed_request(server):
+    s = server()
+    with s.redis().pipeline(transaction=False) as pipeline:
+        for n in range(5000):
+            pipeline.execute_command("REGISTER", "web", "10.0.0.1", n + 1)
+        pipeline.execute()
+    limit_data(s, data_bytes(s) + 200 * MB)
+    body = json.dumps({"resource_names": ["web"], "node": [{}] * 150000}, separators=(",", ":"))
+    with contextlib.ExitStack() as stack:
+        for _ in range(15):
+            sock = stack.enter_context(socket.socket())
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+            sock.settimeout(TIMEOUT_S)
+            sock.connect(split_address(s.http))
+            sock.sendall(f"POST /v3/discovery:endpoints?pretty HTTP/1.1\r\nHost: localhost\r\n"
+                         f"Content-Length: {len(body)}\r\n\r\n{body}".encode())
+            assert sock.recv(12) == b"HTTP/1.1 200"
+        assert_serves(s)
+
+
 @pytest.mark.soak
 def test_floods_with_tls_fit_the_stated_limit(server, tmp_path):
     ca = Authority(tmp_path, "ca")

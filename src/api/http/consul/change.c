@@ -4,6 +4,7 @@
 #include "api/http/consul/draft.h"
 #include "api/http/consul/handlers.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 
 /* Prepares an event for an instance. The event can borrow the instance's names, because the registry copies them. */
 static void prepare_event(struct http_call *call, enum event_type type, const struct instance *i)
@@ -164,18 +165,8 @@ enum http_outcome consul_check_fail(struct http_call *call)
     return report(call, CHECK_CRITICAL, http_param(call, "note"));
 }
 
-/* PUT /v1/agent/check/update/ID: sets a TTL check to the Status and Output in the request body. */
-enum http_outcome consul_check_update(struct http_call *call)
+static enum http_outcome report_from_body(struct http_call *call, json_t *json)
 {
-    if (call->step > 0)
-        return finish_report(call);
-    json_t *json = consul_body(call);
-    if (json == NULL)
-        return HTTP_RESPONDED;
-    /* The event's note points into the JSON, so keep the JSON until the call ends. */
-    call->state = json;
-    call->free_state = consul_free_json;
-
     const char *status_name, *output;
     struct err e;
     if (consul_text(json, "status", &status_name, &e) != 0)
@@ -185,5 +176,21 @@ enum http_outcome consul_check_update(struct http_call *call)
     enum check_status status = check_status_parse(status_name);
     if (status == CHECK_NONE)
         return http_fail(call, 400, "Invalid check status: '%.64s'", cstr_or_empty(status_name));
-    return report(call, status, output);
+    /* The event's note must last until the call ends. The whole document could be far larger than the request. */
+    call->state = output != NULL ? xstrdup(output) : NULL;
+    call->free_state = free;
+    return report(call, status, call->state);
+}
+
+/* PUT /v1/agent/check/update/ID: sets a TTL check to the Status and Output in the request body. */
+enum http_outcome consul_check_update(struct http_call *call)
+{
+    if (call->step > 0)
+        return finish_report(call);
+    json_t *json = consul_body(call);
+    if (json == NULL)
+        return HTTP_RESPONDED;
+    enum http_outcome outcome = report_from_body(call, json);
+    json_decref(json);
+    return outcome;
 }

@@ -123,8 +123,7 @@ enum http_outcome api_targets(struct http_call *call)
 /* Each priority of a service takes one pass over its instances. Envoy requires consecutive priorities, so SRV
  * priorities 0, 10 and 500 become the ranks 0, 1 and 2. */
 struct discovery {
-    json_t *request;
-    const json_t *names;
+    json_t *names;
     char version[24];
     size_t next_name;
     const char *cluster; /* name of the open assignment, or NULL */
@@ -306,41 +305,51 @@ static void close_resources(struct http_call *call, struct json *j)
 
 static void free_discovery(void *discovery)
 {
-    json_decref(((struct discovery *)discovery)->request);
+    json_decref(((struct discovery *)discovery)->names);
     free(discovery);
+}
+
+/* Keeps only the names of the request. A parsed document can be 75 times as large as its text, and a client that does
+ * not read the response could make each of its connections hold one. */
+static enum http_outcome list_assignments(struct http_call *call, const json_t *request)
+{
+    static const struct http_list_kind kind = {
+        .bracket = '{', .first = open_resources, .next = next_pass, .instance = list_endpoint, .last = close_resources};
+    json_t *names = json_object_get(request, "resource_names");
+    if (json_array_size(names) == 0 || json_array_size(names) > CLUSTERS_MAX)
+        return http_fail(call, 400, "resource_names must list 1 to %d clusters", CLUSTERS_MAX);
+    if (!has_only_strings(names))
+        return http_fail(call, 400, "resource_names must list strings");
+    if (has_duplicates(call, names))
+        return http_fail(call, 400, "resource_names lists a service twice");
+    const json_t *version_info = json_object_get(request, "version_info");
+    const char *client_version = json_string_value(version_info);
+    if (client_version == NULL && version_info != NULL && !json_is_null(version_info))
+        return http_fail(call, 400, "version_info must be a string");
+
+    struct discovery *d = xmalloc(sizeof(*d));
+    *d = (struct discovery){.names = json_incref(names), .next_priority = NO_PRIORITY};
+    call->state = d;
+    call->free_state = free_discovery;
+    snprintf(d->version, sizeof(d->version), "%016" PRIx64, version_of(call, names));
+    if (cstr_equal(client_version, d->version)) {
+        http_response_begin(call, 304, NULL);
+        return HTTP_RESPONDED;
+    }
+    struct json j;
+    api_begin(call, &j);
+    return http_list_service(call, &kind, NULL);
 }
 
 /* POST /v3/discovery:endpoints: responds with the endpoints of the services that Envoy names, or with 304 if Envoy
  * already has their current version. */
 enum http_outcome api_endpoints(struct http_call *call)
 {
-    static const struct http_list_kind kind = {
-        .bracket = '{', .first = open_resources, .next = next_pass, .instance = list_endpoint, .last = close_resources};
-    struct discovery *d = xcalloc(1, sizeof(*d));
     json_error_t e;
-    struct json j;
-    call->state = d;
-    call->free_state = free_discovery;
-    d->request = json_loadb(call->request->body, call->request->body_len, 0, &e);
-    if (d->request == NULL)
+    json_t *request = json_loadb(call->request->body, call->request->body_len, 0, &e);
+    if (request == NULL)
         return http_fail(call, 400, "line %d: %s", e.line, e.text);
-    d->names = json_object_get(d->request, "resource_names");
-    d->next_priority = NO_PRIORITY;
-    if (json_array_size(d->names) == 0 || json_array_size(d->names) > CLUSTERS_MAX)
-        return http_fail(call, 400, "resource_names must list 1 to %d clusters", CLUSTERS_MAX);
-    if (!has_only_strings(d->names))
-        return http_fail(call, 400, "resource_names must list strings");
-    if (has_duplicates(call, d->names))
-        return http_fail(call, 400, "resource_names lists a service twice");
-    snprintf(d->version, sizeof(d->version), "%016" PRIx64, version_of(call, d->names));
-    const json_t *version_info = json_object_get(d->request, "version_info");
-    const char *client_version = json_string_value(version_info);
-    if (client_version == NULL && version_info != NULL && !json_is_null(version_info))
-        return http_fail(call, 400, "version_info must be a string");
-    if (cstr_equal(client_version, d->version)) {
-        http_response_begin(call, 304, NULL);
-        return HTTP_RESPONDED;
-    }
-    api_begin(call, &j);
-    return http_list_service(call, &kind, NULL);
+    enum http_outcome outcome = list_assignments(call, request);
+    json_decref(request);
+    return outcome;
 }
