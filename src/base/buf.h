@@ -1,6 +1,7 @@
 /* A growable byte buffer with an optional size limit. An append that would exceed the limit sets `failed` and leaves
  * the contents unchanged, so the caller can append several times and check once at the end. A buffer without a limit
- * never fails. It allocates memory and is therefore not used on the DNS query path. */
+ * never fails by itself, but its owner may set `failed` to mark the contents as unusable. It allocates memory and is
+ * therefore not used on the DNS query path. */
 #ifndef BASE_BUF_H
 #define BASE_BUF_H
 

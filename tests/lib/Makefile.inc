@@ -23,7 +23,7 @@ WRAP_LOG = -Wl,--wrap=log_event
 virtual_timers = tests/lib/c/virtual_timers.c tests/lib/c/virtual_timers.h $(fake_clock)
 WRAP_TIMERS = -Wl,--wrap=ev_now_update,--wrap=ev_timer_start,--wrap=ev_timer_stop,--wrap=ev_timer_again
 
-# To inject allocation failures, add $(heap) to _SOURCES and set _LDFLAGS to $(WRAP_HEAP).
+# To count allocations, add $(heap) to _SOURCES and set _LDFLAGS to $(WRAP_HEAP).
 heap = tests/lib/c/heap.c tests/lib/c/heap.h
 WRAP_HEAP = $(AM_LDFLAGS) -Wl,--wrap=malloc -Wl,--wrap=calloc -Wl,--wrap=realloc -Wl,--wrap=strdup \
 	-Wl,--wrap=strndup -Wl,--wrap=posix_memalign -Wl,--wrap=free

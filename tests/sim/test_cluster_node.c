@@ -1026,16 +1026,6 @@ static void run_command(void *arg, const char *line)
     trace_counts(&node.trace);
 }
 
-/* The answer database has an aligned block, whose release heap_live sees but not its allocation. */
-static long count_uncounted_blocks(void)
-{
-    struct answer_db *db;
-    long before = heap_live();
-    db = answer_db_new(1, 1);
-    answer_db_free(db);
-    return before - heap_live();
-}
-
 /* Runs the commands of a transcript, and returns the output, which is valid until the next call. Exits after a leak. */
 static const char *play(const char *path, char *text)
 {
@@ -1049,8 +1039,6 @@ static const char *play(const char *path, char *text)
     (void)snprintf(output, sizeof(output), "%s", buf_cstr(&node.trace.out));
     buf_fini(&node.trace.out);
     long n_leaked = heap_live() - n_blocks;
-    if (node.core != NULL)
-        n_leaked += count_uncounted_blocks();
     if (n_leaked != 0) {
         fprintf(stderr, "%s: %ld blocks of memory have leaked\n", path, n_leaked);
         exit(1);

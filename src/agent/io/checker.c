@@ -12,7 +12,6 @@
 #include "base/io/timer.h"
 #include "base/log.h"
 #include "base/text/cstr.h"
-#include "base/xalloc.h"
 #include "control/health/io/prober.h"
 #include "platform/sys/random.h"
 

@@ -365,6 +365,8 @@ static void log_sharing(const struct directory *d, size_t n_left_before)
 
 static void on_merged(void *arg, const struct service_file *file, const struct err *e)
 {
+    if (e != NULL && e->code == ERR_NOMEM) /* from jansson; the instances must not go without their checks */
+        exit_out_of_memory();
     if (e != NULL)
         log_event(LOG_LEVEL_ERROR, "service_file", "reason", e->text, "impact",
                   "the checks that other files have for this file are not applied", NULL);

@@ -66,8 +66,8 @@ enum command_outcome command_pick(struct command_call *call)
 
     if (!parse_pick_options(call, &request))
         return COMMAND_REPLIED;
-    if (publish_pick(call->server->publisher, &request, &pick, &e) !=
-        0) { /* no instance is available, which is not a client error */
+    if (publish_pick(call->server->publisher, &request, &pick, &e) != 0) {
+        /* No instance is available, which is not a client error. */
         resp_error(&call->reply, err_prefix(ERR_UNAVAILABLE), e.text);
         return COMMAND_REPLIED;
     }

@@ -12,7 +12,6 @@
 #include "base/io/clock.h"
 #include "base/text/utf8.h"
 #include "base/writer.h"
-#include "base/xalloc.h"
 #include "cli/backup/private_settings.h"
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"

@@ -5,7 +5,6 @@
 
 #include "base/duration.h"
 #include "base/text/cstr.h"
-#include "base/xalloc.h"
 #include "model/access/access.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"

@@ -9,7 +9,6 @@
 
 #include "base/io/file.h"
 #include "base/text/ascii.h"
-#include "base/xalloc.h"
 
 #define RESOLVER_ROUTES ROLLCALL_CONFIG_DIR "/resolver/routes"
 #define REMEDY_INDENT   "  "

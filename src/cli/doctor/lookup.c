@@ -16,7 +16,6 @@
 
 #include "base/array.h"
 #include "base/io/clock.h"
-#include "base/xalloc.h"
 
 /* Three samples should fit in the shortest TTL, so that they see at most one change in a cache. */
 #define SAMPLE_MS  250

@@ -8,7 +8,6 @@
 #include "base/array.h"
 #include "base/embed.h"
 #include "base/text/ascii.h"
-#include "base/xalloc.h"
 
 #define DOMAIN  "service.local"
 #define ADDRESS "127.0.0.1"

@@ -9,7 +9,6 @@
 
 #include "base/io/clock.h"
 #include "base/text/cstr.h"
-#include "base/xalloc.h"
 #include "cli/child.h"
 #include "cli/export/catalog.h"
 #include "cli/export/output.h"

@@ -11,7 +11,6 @@
 #include <unistd.h>
 
 #include "base/text/cstr.h"
-#include "base/xalloc.h"
 #include "model/access/access.h"
 
 static int fail_write(const char *path)

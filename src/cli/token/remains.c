@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "base/xalloc.h"
 #include "cli/token/token.h"
 #include "client/cmdline/screen.h"
 #include "model/access/access.h"

@@ -9,7 +9,6 @@
 #include <unistd.h>
 
 #include "base/io/clock.h"
-#include "base/xalloc.h"
 #include "cli/cli.h"
 #include "cli/virtual/netfilter.h"
 

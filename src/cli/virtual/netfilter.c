@@ -21,7 +21,6 @@
 #include "base/must.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
-#include "base/xalloc.h"
 #include "cli/signals.h"
 
 #define PROGRAM_MAX_S 30

@@ -156,7 +156,8 @@ int spec_new(const struct spec_input *in, const struct spec_limits *limits, stru
 /* Builds a copy of `d` with another address and no check tags. The caller owns it. Errors are those of spec_new. */
 int spec_with_address(const struct instance_spec *d, const char *address, struct instance_spec **out) MUST_CHECK;
 /* Builds a spec from the input that `d` had, without its check tags, after `edit` has changed that input. No size
- * limits apply. The caller owns the result. Errors are those of spec_new. */
+ * limits apply. The caller owns the result. Errors are those of spec_new, and arise only from the edit: like the
+ * stores, callers rely on every valid spec being accepted again. */
 typedef void spec_edit_fn(struct spec_input *in, const void *arg);
 int spec_edit(const struct instance_spec *d, spec_edit_fn *edit, const void *arg, struct instance_spec **out,
               struct err *e) MUST_CHECK;

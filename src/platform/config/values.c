@@ -180,7 +180,7 @@ int option_name_check(const char *name, size_t max, const char *kind, struct err
                    max);
 }
 
-/* Stores a copy of `value`. The field stays NULL for an empty value. */
+/* Stores a copy of `value`, unless it is too long. The field stays NULL for an empty value. */
 static int text_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     if (strlen(value) > row->max)

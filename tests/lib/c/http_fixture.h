@@ -32,7 +32,7 @@ struct http_fixture {
     const struct effect *answer;    /* Unused. */
     struct http_call *pending_call; /* The call that is waiting for the core's reply, or NULL. */
     enum http_outcome outcome;      /* Result of the latest http_call_run. */
-    struct http_response *reply;    /* Response to the latest request, or NULL if memory ran out. */
+    struct http_response *reply;    /* Response to the latest request. */
     const char *text;               /* Response body, or "" if there is none. */
     struct buf body;
     unsigned n_chunks; /* Number of chunks in which a streamed response was generated. */
@@ -43,7 +43,7 @@ struct http_fixture {
 void http_fixture_init(struct http_fixture *w, const char *tokens);
 void http_fixture_fini(struct http_fixture *w);
 /* Runs one request to completion. `line` has the form "METHOD TARGET". A blocking query runs until its timeout. Returns
- * the HTTP status, or 0 if there was no memory for a response. */
+ * the HTTP status. */
 int http_fetch(struct http_fixture *w, const char *line, const char *body);
 int http_fetch_as(struct http_fixture *w, const char *token, const char *line, const char *body);
 /* Returns the value of a header of the latest response, or NULL if it is absent. */

@@ -1,5 +1,5 @@
 /* The log of a test that adds $(fake_log) to its sources and $(WRAP_LOG) to its linker flags. It allocates nothing, so
- * it works while allocations fail. Not thread-safe.
+ * it does not disturb a search for leaks. Not thread-safe.
  *
  *     assert_logged("server_failed; connected; ");
  *     assert_true(fake_log_has("service=web")); */

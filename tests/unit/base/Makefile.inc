@@ -19,4 +19,3 @@ tests_unit_base_test_file_LDFLAGS = -Wl,--wrap=fsync
 tests_unit_base_test_rcu_SOURCES = tests/unit/base/test_rcu.c $(heap) $(dns_fixture)
 tests_unit_base_test_rcu_LDFLAGS = $(WRAP_HEAP)
 tests_unit_base_test_text_LDADD = libbase_io.a $(LDADD)
-tests_unit_base_test_xalloc_SOURCES = tests/unit/base/test_xalloc.c

@@ -131,7 +131,7 @@ static void load_file(struct services *v, const struct services_file *f)
     } else {
         services_file_conceal(f, &e);
         report_file_error(v, name, e.text);
-        static_set_invalidate(v->set, name, hash);
+        static_set_invalidate(v->set, name, e.code == ERR_NOMEM ? ~hash : hash); /* The next scan may succeed. */
     }
     buf_fini(&warnings);
 }

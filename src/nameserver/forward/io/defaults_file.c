@@ -69,7 +69,7 @@ int defaults_file_write(const char *path, const struct defaults_memory *memory)
     name_servers_print(&text, "recorded", &memory->recorded);
     name_servers_print(&text, "older", &memory->older);
     name_servers_print(&text, "peer", &memory->peers);
-    int rc = text.failed ? ERR_IO : file_replace(path, text.data, text.len, 0666, FILE_SYNC);
+    int rc = file_replace(path, text.data, text.len, 0666, FILE_SYNC);
     buf_fini(&text);
     return rc;
 }

@@ -1,5 +1,5 @@
 /* Tests HTTP requests against a real registry: IDs that are not DNS labels, re-registration, tokens, blocking queries
- * and allocation failures. */
+ * and leaks. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

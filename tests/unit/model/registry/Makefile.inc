@@ -10,7 +10,6 @@ unit_tests += \
 	tests/unit/model/registry/test_scale \
 	tests/unit/model/registry/test_silent
 
-tests_unit_model_registry_test_check_SOURCES = tests/unit/model/registry/test_check.c
 tests_unit_model_registry_test_departed_drains_SOURCES = tests/unit/model/registry/test_departed_drains.c $(dns_fixture)
 tests_unit_model_registry_test_grade_SOURCES = tests/unit/model/registry/test_grade.c
 tests_unit_model_registry_test_stored_evidence_SOURCES = tests/unit/model/registry/test_stored_evidence.c

@@ -6,4 +6,3 @@ unit_tests += \
 
 tests_unit_model_spec_test_spec_SOURCES = tests/unit/model/spec/test_spec.c $(heap)
 tests_unit_model_spec_test_spec_LDFLAGS = $(WRAP_HEAP)
-tests_unit_model_spec_test_spec_text_SOURCES = tests/unit/model/spec/test_spec_text.c

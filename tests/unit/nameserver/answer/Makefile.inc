@@ -40,7 +40,6 @@ tests_unit_nameserver_answer_test_registered_names_SOURCES = tests/unit/nameserv
 tests_unit_nameserver_answer_test_registered_names_LDFLAGS = $(WRAP_HEAP)
 tests_unit_nameserver_answer_test_static_names_SOURCES = tests/unit/nameserver/answer/test_static_names.c $(exchange) $(heap)
 tests_unit_nameserver_answer_test_static_names_LDFLAGS = $(WRAP_HEAP)
-tests_unit_nameserver_answer_test_window_SOURCES = tests/unit/nameserver/answer/test_window.c
 tests_unit_nameserver_answer_test_failover_SOURCES = tests/unit/nameserver/answer/test_failover.c $(dns_fixture)
 tests_unit_nameserver_answer_test_shares_SOURCES = tests/unit/nameserver/answer/test_shares.c \
 	tests/unit/nameserver/answer/sorters.c tests/unit/nameserver/answer/sorters.h $(dns_fixture)

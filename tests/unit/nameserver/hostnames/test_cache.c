@@ -33,9 +33,7 @@ static void on_update(struct host_subscriber *f)
 
 static struct host_cache *make_cache(void)
 {
-    struct host_cache *h;
-    h = host_cache_new(1, T0);
-    return h;
+    return host_cache_new(1, T0);
 }
 
 static void subscribe(struct host_cache *h, struct subscriber *u, const char *name, uint64_t now_ms)

@@ -70,9 +70,8 @@ static size_t count_names(const struct table *t)
 
 static void removed_name_leaves_no_ancestors(void **state)
 {
-    struct snapshot *snap;
     struct answer_db *db = answer_db_new(1, 1);
-    snap = snapshot_new(0, 0);
+    struct snapshot *snap = snapshot_new(0, 0);
     const struct dns_name apex = name_of("t");
     const struct dns_name name = name_of("a.b.c.t");
     struct answer_node *node = snapshot_publish(db, snap, &apex, &name, 0, &(struct node_state){.tmpl = NULL});

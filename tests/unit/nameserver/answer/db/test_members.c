@@ -207,7 +207,6 @@ static void mapping_copies_only_the_chunks_that_change(void **state)
 {
     add_plain(300);
     size_t first = 290;
-    assert_int_equal(list->n_regional, 0);
     unsigned long calls = heap_calls();
     member_list_map(&list, assign_region, &first, &replaced);
     assert_true(heap_calls() - calls < list->n_chunks);

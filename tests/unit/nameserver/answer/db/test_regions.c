@@ -58,8 +58,7 @@ static int teardown(void **state)
 
 static struct regions *build(void)
 {
-    struct regions *r = regions_new(&options);
-    return r;
+    return regions_new(&options);
 }
 
 static void scope_is_the_widest_prefix_of_one_region(void **state)
