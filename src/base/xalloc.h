@@ -31,7 +31,7 @@ char *xstrdup(const char *s) NEVER_NULL;
 char *xstrndup(const char *s, size_t n) NEVER_NULL;
 char *xasprintf(const char *fmt, ...) PRINTF_LIKE(1, 2) NEVER_NULL; /* Returns the formatted string. */
 
-/* The allocator for ev_set_allocator: like xrealloc, but a size of 0 frees `p` and returns NULL. */
-void *xalloc_for_libev(void *p, long size);
+/* Like xrealloc, but a size of 0 frees `p` and returns NULL, as libev and OpenSSL expect of their allocators. */
+void *xrealloc_or_free(void *p, long size);
 
 #endif

@@ -16,6 +16,7 @@
 #include "daemon/inputs.h"
 #include "daemon/server.h"
 #include "platform/config/io/file.h"
+#include "platform/net/tls.h"
 #include "platform/sys/daemonize.h"
 
 #define LAST_LINES_MS 500
@@ -233,7 +234,8 @@ int main(int argc, char **argv)
     struct err e;
     int status = EXIT_SUCCESS;
     log_open_stderr();
-    ev_set_allocator(xalloc_for_libev);
+    ev_set_allocator(xrealloc_or_free);
+    tls_count_memory();
     if (options_parse(argc, argv, &o, &e) != 0) {
         report_failure(&e);
         options_fini(&o);

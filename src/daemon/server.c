@@ -28,6 +28,8 @@
 #include "platform/sys/sd_notify.h"
 
 #define HOST_NAME_MAX_LEN 256
+#define HEADROOM_BYTES    (1 << 20) /* more than a TLS handshake or a transaction of SQLite needs */
+#define HEADROOM_EVERY_MS 1000
 
 static const struct cluster_role standalone_role = {.is_joining = false, .is_leader = true};
 
@@ -166,11 +168,23 @@ static void on_iteration_begin(void *arg)
     server_shared_update(s); /* A cluster node has just received its updates, and has published none. */
 }
 
+/* Exits if memory is about to run out. Otherwise only the larger allocations of libraries might fail, and the server
+ * would stay up without being able to accept an HTTPS client or to write to its store. */
+static void check_headroom(struct server *s)
+{
+    if (s->time->mono_ms < s->headroom_due_ms)
+        return;
+    s->headroom_due_ms = s->time->mono_ms + HEADROOM_EVERY_MS;
+    void *volatile block = xmalloc(HEADROOM_BYTES); /* The compiler must not omit the allocation. */
+    free(block);
+}
+
 /* Called at the end of each event loop iteration. Runs the core between the modules' phases, advances any reload or
  * upgrade, and lets the modules send their replies. */
 static void on_iteration_end(void *arg)
 {
     struct server *s = arg;
+    check_headroom(s);
     modules_emit(&s->modules, MODULE_BEFORE_CORE);
     core_tick(s->core, s->time);
     if (server_shared_update(s))

@@ -57,6 +57,7 @@ struct server {
     struct ev_loop *loop;
     struct main_loop *main_loop;
     const struct loop_time *time;
+    uint64_t headroom_due_ms; /* when to test for free memory again, on the monotonic clock */
     struct host_cache *host_cache;
     struct resolver *resolver;
 

@@ -160,7 +160,7 @@ static int start(struct agent *a, struct err *e)
                                         .seed = random_u64(),
                                         .on_status = log_status,
                                         .on_rejected = log_rejection};
-    ev_set_allocator(xalloc_for_libev);
+    ev_set_allocator(xrealloc_or_free);
     a->loop = xcheck(ev_loop_new(EVFLAG_AUTO | EVFLAG_NOENV));
     a->inventory = inventory_new(&o, clock_mono_ms());
     int rc = checker_init(&a->checker, a->loop, a->inventory, &a->options, e);

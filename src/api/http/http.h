@@ -220,6 +220,7 @@ struct http_call {
     unsigned list_pass;          /* for the callbacks of a list: the number of services that it has left behind */
     void *state;                 /* handler data that persists between runs */
     void (*free_state)(void *state);
+    size_t state_bytes; /* the size of a `state` that grows with the response; it counts as a buffer */
 };
 
 struct http_route {

@@ -95,7 +95,7 @@ char *xasprintf(const char *fmt, ...)
     return text;
 }
 
-void *xalloc_for_libev(void *p, long size)
+void *xrealloc_or_free(void *p, long size)
 {
     if (size != 0)
         return xrealloc(p, (size_t)size);

@@ -276,7 +276,8 @@ int worker_start(struct worker *w, struct err *e)
     if (rc == 0)
         rc = set_affinity(w);
     if (rc != 0)
-        return err_set(e, ERR_IO, "cannot start a worker thread: %s", strerror(rc));
+        return err_set(e, ERR_IO, "cannot start a worker thread: %s; check the limits on memory and tasks",
+                       strerror(rc));
     return 0;
 }
 

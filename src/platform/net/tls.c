@@ -9,6 +9,7 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <malloc.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
@@ -25,9 +26,7 @@
 
 #define PRIVATE_CAS_MAX  16    /* A file with more CAs counts as a public trust store. */
 #define CLIENT_CHAIN_MAX 16384 /* Bytes of the certificates that a client may present. */
-/* Measured with OpenSSL 3.0. A client that announces a huge ClientHello makes its handshake four times as large. */
-#define HANDSHAKE_BYTES   (48 * 1024)
-#define CERTIFICATE_BYTES 4096
+#define SESSION_BYTES    65536 /* An ordinary session takes up to 48 kB, during its handshake. */
 
 enum { FILE_CA, FILE_CERT, FILE_KEY, FILES };
 
@@ -47,7 +46,54 @@ struct tls {
 struct tls_conn {
     SSL *ssl;
     bool wants_write;
+    int64_t bytes; /* what OpenSSL has allocated, less what it has freed, in the calls for this connection */
 };
+
+/* ── memory ── */
+
+static _Thread_local int64_t net_allocated; /* in bytes, by OpenSSL in this thread */
+
+static void counted_free(void *p, const char *file, int line)
+{
+    net_allocated -= (int64_t)malloc_usable_size(p);
+    free(p);
+}
+
+static void *counted_realloc(void *p, size_t size, const char *file, int line)
+{
+    net_allocated -= (int64_t)malloc_usable_size(p);
+    p = xrealloc_or_free(p, (long)size);
+    net_allocated += (int64_t)malloc_usable_size(p);
+    return p;
+}
+
+static void *counted_malloc(size_t size, const char *file, int line)
+{
+    return counted_realloc(NULL, size, file, line);
+}
+
+void tls_count_memory(void)
+{
+    CRYPTO_set_mem_functions(counted_malloc, counted_realloc, counted_free);
+}
+
+size_t tls_extra_bytes(const struct tls_conn *c)
+{
+    return c != NULL && c->bytes > SESSION_BYTES ? (size_t)(c->bytes - SESSION_BYTES) : 0;
+}
+
+/* Prepares a call of OpenSSL that may do I/O. Returns the argument for end_call. */
+static int64_t begin_call(void)
+{
+    ERR_clear_error();
+    errno = 0;
+    return net_allocated;
+}
+
+static void end_call(struct tls_conn *c, int64_t allocated_before)
+{
+    c->bytes += net_allocated - allocated_before;
+}
 
 /* ── files ── */
 
@@ -427,9 +473,9 @@ static ssize_t translate_error(struct tls_conn *c, int rc, int os_errno, struct 
 static ssize_t tls_read(struct tls_conn *c, void *to, size_t cap, struct err *e)
 {
     size_t n = 0;
-    ERR_clear_error();
-    errno = 0;
+    int64_t before = begin_call();
     int rc = SSL_read_ex(c->ssl, to, cap, &n);
+    end_call(c, before);
     if (rc != 1)
         return translate_error(c, rc, errno, e);
     return (ssize_t)n;
@@ -441,9 +487,9 @@ static ssize_t tls_read(struct tls_conn *c, void *to, size_t cap, struct err *e)
 static ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struct err *e)
 {
     size_t n = 0;
-    ERR_clear_error();
-    errno = 0;
+    int64_t before = begin_call();
     int rc = SSL_write_ex(c->ssl, from, len, &n);
+    end_call(c, before);
     if (rc != 1)
         return translate_error(c, rc, errno, e);
     return (ssize_t)n;
@@ -451,22 +497,12 @@ static ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struc
 
 int tls_handshake(struct tls_conn *c, struct err *e)
 {
-    ERR_clear_error();
-    errno = 0;
+    int64_t before = begin_call();
     int rc = SSL_do_handshake(c->ssl);
+    end_call(c, before);
     if (rc != 1)
         return (int)translate_error(c, rc, errno, e);
     return 1;
-}
-
-size_t tls_extra_bytes(const struct tls_conn *c)
-{
-    if (c == NULL)
-        return 0;
-    if (!SSL_is_init_finished(c->ssl))
-        return HANDSHAKE_BYTES;
-    const STACK_OF(X509) *chain = SSL_get_peer_cert_chain(c->ssl);
-    return chain != NULL ? (size_t)sk_X509_num(chain) * CERTIFICATE_BYTES : 0;
 }
 
 bool tls_wants_write(const struct tls_conn *c)

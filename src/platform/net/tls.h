@@ -64,8 +64,9 @@ uint64_t tls_server_expiry_us(const struct tls_conn *c);
  * `t` may be newer than `c`, which may be NULL. Ignores the name and the validity period, so that neither NAT nor a
  * wrong clock or a late renewal splits a cluster. */
 bool tls_trusts_node(const struct tls *t, const struct tls_conn *c);
-/* Estimates the memory that the peer makes the session hold beyond the usual: an unfinished handshake, or a chain of
- * certificates. Accepts NULL. */
+/* Gives OpenSSL the allocator of base/xalloc.h, so that tls_extra_bytes works. Call before any other use of OpenSSL. */
+void tls_count_memory(void);
+/* Returns the memory that the peer makes the session hold beyond what an ordinary one needs. Accepts NULL. */
 size_t tls_extra_bytes(const struct tls_conn *c);
 /* Returns true if the latest call that had to be retried needs a writable socket, and not a readable one. */
 bool tls_wants_write(const struct tls_conn *c);

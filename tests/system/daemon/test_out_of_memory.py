@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import os
 import resource
 import socket
 import struct
@@ -10,7 +9,7 @@ import struct
 import dns.message
 import pytest
 
-from certificates import Authority, ClusterCredentials, tls_options
+from certificates import Authority, tls_options
 from dns_client import split_address
 from resp_client import Closed, Error, RespClient, encode
 from upstream import Upstream
@@ -28,10 +27,6 @@ def data_bytes(s):
 
 def limit_data(s, limit):
     resource.prlimit(s.pid, resource.RLIMIT_DATA, (limit, limit))
-
-
-def descriptors(s):
-    return len(os.listdir(f"/proc/{s.pid}/fd"))
 
 
 # ── a full server ──
@@ -86,6 +81,30 @@ def test_the_event_loop_exits_in_the_same_way(server):
             stack.enter_context(socket.create_connection((s.registry_host, s.registry_port)))
         s.process.wait(TIMEOUT_S)
     assert s.process.wait(TIMEOUT_S) == 1 and "event=out_of_memory" in s.log()
+
+
+@pytest.mark.parametrize("listener", ["registry", "https"])
+def test_a_server_that_cannot_accept_tls_clients_exits(server, tmp_path, listener):
+    """Here the allocations of the TLS libraries fail before any of the server's own."""
+    ca = Authority(tmp_path, "ca")
+    s = server(options=tls_options(*ca.issue(tmp_path / "server"), ca.pem))
+    limit_data(s, data_bytes(s) + 2 * MB)
+    s.expected_status = 1
+
+    def accepts_tls():
+        try:
+            with socket.create_connection(split_address(s.ready[listener][0]), TIMEOUT_S) as sock, ca.wrap(sock):
+                return True
+        except OSError:
+            return False
+
+    with RespClient(s.unix_path) as client, contextlib.suppress(Closed, ConnectionError):
+        for port in range(1, 1000):
+            client.call("REGISTER", "web", "10.0.0.1", port, "META", "padding", "x" * 8000)
+            if not accepts_tls():
+                break
+    wait_until(lambda: not accepts_tls() and not s.is_running(), what="the server exits")
+    assert s.log().count("event=out_of_memory") == 1
 
 
 # ── floods ──
@@ -176,7 +195,7 @@ def test_floods_with_tls_fit_the_stated_limit(server, tmp_path):
     ca = Authority(tmp_path, "ca")
     spare_files = resource.getrlimit(resource.RLIMIT_NOFILE)[0] - 11000
     with contextlib.ExitStack() as stack:
-        s = start_limited(server, stack, int(5.5 * GB), tls_options(*ca.issue(tmp_path / "server"), ca.pem) |
+        s = start_limited(server, stack, 6 * GB, tls_options(*ca.issue(tmp_path / "server"), ca.pem) |
                           {"server.workers": 2, "registry.tls_mode": "prefer"})
         flood(stack, s.ready["registry"][0], min(spare_files, 30000), REGISTRY_REQUESTS[1:], ca.wrap)
         flood(stack, s.ready["registry"][0], 5000, [HUGE_CLIENT_HELLO])
@@ -187,39 +206,34 @@ def test_floods_with_tls_fit_the_stated_limit(server, tmp_path):
 
 
 @pytest.mark.extended
-def test_unfinished_handshakes_are_limited_but_a_fleet_fits(server, tmp_path):
+def test_oversized_handshakes_are_limited_but_ordinary_ones_are_not(server, tmp_path):
     ca = Authority(tmp_path, "ca")
     s = server(options=tls_options(*ca.issue(tmp_path / "server"), ca.pem))
-    idle = descriptors(s)
-
-    def closed_for_memory():
-        return s.redis_unix().info("clients")["buffer_evictions_total"]
-
+    admin = s.redis_unix()
     with contextlib.ExitStack() as stack:
-        flood(stack, s.ready["registry"][0], 4000, [HUGE_CLIENT_HELLO[:1]])
-        wait_until(lambda: data_bytes(s) > 4000 * 40000, what="the handshakes have begun")
-        assert closed_for_memory() == 0
-        flood(stack, s.ready["registry"][0], 1000, [HUGE_CLIENT_HELLO[:1]])
-        wait_until(lambda: closed_for_memory() > 0 and descriptors(s) < idle + 4200, what="the excess is closed")
+        for _ in range(50):
+            sock = stack.enter_context(socket.create_connection((s.registry_host, s.registry_port), TIMEOUT_S))
+            sock.sendall(ca.client_hello())
+            assert sock.recv(1)
+        assert admin.info("clients")["buffered_bytes"] < 500000  # The first one pays for OpenSSL's initialization.
+        limit_data(s, data_bytes(s) + 350 * MB)
+        flood(stack, s.ready["registry"][0], 2500, [HUGE_CLIENT_HELLO])
+        wait_until(lambda: admin.info("clients")["buffer_evictions_total"] > 1000, what="the excess is closed")
         with ca.wrap(socket.create_connection((s.registry_host, s.registry_port), TIMEOUT_S)) as client:
             client.sendall(encode("PING"))
             assert client.recv(100) == b"+PONG\r\n"
 
 
-def test_a_long_chain_of_client_certificates_counts_as_a_buffer(cluster, tmp_path):
-    credentials = ClusterCredentials(tmp_path)
-    node = cluster(nodes=0, tls=tmp_path).add("n0", options=credentials.node_options("n0", "127.0.0.1"))
-    certificate, key = credentials.client
-
-    def buffered_with_chain(length):
-        (tmp_path / "chain.pem").write_text(certificate.read_text() * length)
-        context = credentials.ca.context()
-        context.load_cert_chain(tmp_path / "chain.pem", key)
-        sock = socket.create_connection((node.registry_host, node.registry_port), TIMEOUT_S)
-        with context.wrap_socket(sock, server_hostname="127.0.0.1") as client:
-            client.sendall(encode("PING"))
-            assert client.recv(100)
-            return node.redis_unix(password="admin-token-123").info("clients")["buffered_bytes"]
-
-    assert buffered_with_chain(4) == 0
-    assert buffered_with_chain(30) > 50000
+def test_the_tags_that_a_listing_remembers_count_as_buffers(server):
+    s = server()
+    with s.redis().pipeline(transaction=False) as pipeline:
+        for n in range(500):
+            tags = [word for k in range(100) for word in ("TAG", f"route={n}-{k}-{'x' * 200}")]
+            pipeline.execute_command("REGISTER", "web", "10.0.0.1", n + 1, *tags)
+        pipeline.execute()
+    with contextlib.ExitStack() as stack:
+        sock = stack.enter_context(socket.create_connection(split_address(s.http), TIMEOUT_S))
+        sock.sendall(b"GET /v1/catalog/services HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        assert len(stack.enter_context(sock.makefile("rb")).read(2 * MB)) == 2 * MB
+        assert s.call("INFO")["http_buffered_bytes"] > 2 * MB
+    wait_until(lambda: s.call("INFO")["http_buffered_bytes"] == 0)

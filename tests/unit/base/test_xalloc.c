@@ -52,7 +52,7 @@ static void call_xaligned_alloc(void)
 
 static void call_as_libev(void)
 {
-    free(xalloc_for_libev(NULL, (long)too_much));
+    free(xrealloc_or_free(NULL, (long)too_much));
 }
 
 static void overflow_buf(void)
@@ -108,7 +108,7 @@ static void a_size_of_zero_is_no_failure(void **state)
     (void)state;
     void *p = xrealloc(xcalloc(0, 8), 0);
     assert_non_null(p);
-    assert_null(xalloc_for_libev(p, 0));
+    assert_null(xrealloc_or_free(p, 0));
 }
 
 int main(void)

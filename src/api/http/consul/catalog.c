@@ -5,6 +5,8 @@
 #include "base/minmax.h"
 #include "base/text/cstr.h"
 
+#define SET_ENTRY_BYTES 96 /* what jansson needs for a key, apart from its text */
+
 /* ── instances of one service ── */
 
 /* Writes an instance as an element of catalog/service. Returns false, and writes nothing, if ?filter excludes it. */
@@ -63,29 +65,40 @@ static bool is_selected(struct http_call *call, struct json *j, struct instance 
     return is_match;
 }
 
+/* Makes call->state an empty set of names, which is a JSON object. */
+static void begin_set(struct http_call *call)
+{
+    call->state = json_object();
+    call->free_state = consul_free_json;
+}
+
+/* Returns false if the set has the name already, or if jansson runs out of memory, which fails the output. */
+static bool add_to_set(struct http_call *call, struct json *j, const char *name)
+{
+    if (json_object_get(call->state, name) != NULL)
+        return false;
+    if (json_object_set_new_nocheck(call->state, name, json_null()) != 0) {
+        j->out->failed = true;
+        return false;
+    }
+    call->state_bytes += strlen(name) + SET_ENTRY_BYTES;
+    return true;
+}
+
 /* Adds the instance's tags to the array of its service, which the first selected instance opens. While that array is
- * open, call->state is a JSON object whose keys are the tags written so far. */
+ * open, call->state is the set of the tags written so far. */
 static void list_tags(struct http_call *call, struct json *j, struct instance *i)
 {
     if (!is_selected(call, j, i))
         return;
     if (call->state == NULL) {
-        call->state = json_object();
-        call->free_state = consul_free_json;
-        if (call->state == NULL)
-            j->out->failed = true;
+        begin_set(call);
         json_name(j, i->service->name);
         json_open(j, NULL, '[');
     }
-    json_t *written = call->state;
-    for (uint16_t k = 0; k < i->spec->n_tags; k++) {
-        const char *tag = i->spec->more->tags[k];
-        if (json_object_get(written, tag) != NULL)
-            continue;
-        json_text(j, NULL, tag);
-        if (json_object_set_new_nocheck(written, tag, json_null()) != 0)
-            j->out->failed = true;
-    }
+    for (uint16_t k = 0; k < i->spec->n_tags; k++)
+        if (add_to_set(call, j, i->spec->more->tags[k]))
+            json_text(j, NULL, i->spec->more->tags[k]);
 }
 
 /* Closes the array of tags that list_tags has opened, if any, and frees the set of written tags in call->state. */
@@ -95,6 +108,7 @@ static void close_tags(struct http_call *call, struct json *j)
         json_close(j, ']');
     json_decref(call->state);
     call->state = NULL;
+    call->state_bytes = 0;
 }
 
 /* Called before the instances of each service, to end the tags of the previous one. */
@@ -144,21 +158,12 @@ static const struct instance *find_node_description(const struct http_call *call
     return guest;
 }
 
-/* Adds the node of `newest`, its newest instance, to the JSON object in call->state. Returns false if the node was
- * there already, or if jansson runs out of memory, which fails the output. */
+/* Adds the node of `newest`, its newest instance, to the set in call->state. Returns the result of add_to_set. */
 static bool mark_as_listed(struct http_call *call, struct json *j, const struct instance *newest)
 {
-    const char *node = consul_node_name(call->server, newest);
-    if (call->state == NULL) {
-        call->state = json_object();
-        call->free_state = consul_free_json;
-    }
-    if (json_object_get(call->state, node) != NULL)
-        return false;
-    if (json_object_set_new_nocheck(call->state, node, json_null()) == 0)
-        return true;
-    j->out->failed = true;
-    return false;
+    if (call->state == NULL)
+        begin_set(call);
+    return add_to_set(call, j, consul_node_name(call->server, newest));
 }
 
 /* Writes the instance's node, unless a server has that name. The other nodes exist only in their instances, so each is

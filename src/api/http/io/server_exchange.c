@@ -36,7 +36,7 @@
 static void charge_buffers(struct exchange *x)
 {
     const struct http_response *r = x->call.response;
-    size_t bytes = x->body.cap;
+    size_t bytes = x->body.cap + x->call.state_bytes;
     if (r != NULL && r->total_bytes == NULL) /* The cache has its own limit. */
         bytes += r->body.len;
     if (x->call.stream != NULL)

@@ -294,7 +294,8 @@ static int start_thread(struct sqlite_store *s, struct err *e)
 {
     int rc = thread_start(&s->thread, NULL, thread_main, s);
     if (rc != 0)
-        return err_set(e, ERR_IO, "cannot start the store's thread: %s", strerror(rc));
+        return err_set(e, ERR_IO, "cannot start the store's thread: %s; check the limits on memory and tasks",
+                       strerror(rc));
     s->is_running = true;
     return 0;
 }

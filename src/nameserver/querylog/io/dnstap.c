@@ -301,7 +301,8 @@ int dnstap_start(const char *target, const char *identity, struct dnstap **out, 
     int rc = thread_start(&d->thread, NULL, run, d);
     if (rc != 0) {
         dnstap_free(d);
-        return err_set(e, ERR_IO, "cannot start the dnstap thread: %s", strerror(rc));
+        return err_set(e, ERR_IO, "cannot start the dnstap thread: %s; check the limits on memory and tasks",
+                       strerror(rc));
     }
     *out = d;
     return 0;
