@@ -49,7 +49,7 @@ tests_sim_test_cluster_node_SOURCES = tests/sim/test_cluster_node.c tests/sim/lo
 tests_sim_test_cluster_node_LDADD = $(IO_LIBS)
 tests_sim_test_cluster_node_LDFLAGS = $(WRAP_HEAP) $(WRAP_LOG) \
 	-Wl,--wrap=etcd_open,--wrap=etcd_client_free,--wrap=etcd_client_check_certificates,--wrap=peers_new \
-	-Wl,--wrap=peers_free,--wrap=peers_flush,--wrap=peers_counts,--wrap=random_u64 \
+	-Wl,--wrap=peers_free,--wrap=peers_flush,--wrap=peers_reloaded,--wrap=peers_counts,--wrap=random_u64 \
 	-Wl,--wrap=gethostname,--wrap=main_loop_wake,--wrap=main_loop_set_skew \
 	-Wl,--wrap=ev_break,--wrap=sd_notify_send,--wrap=pthread_create \
 	-Wl,--wrap=pthread_join,--wrap=sqlite_copy_write,--wrap=sqlite_copy_read,--wrap=answer_db_set_view \

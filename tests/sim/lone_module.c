@@ -75,6 +75,10 @@ FAKE(void, peers_flush, struct peers *p)
     node->n_flushed = node->n_outstanding;
 }
 
+FAKE(void, peers_reloaded, struct peers *p)
+{
+}
+
 FAKE(void, peers_counts, struct peers *p, struct peers_counts *out)
 {
     *out = (struct peers_counts){.connected = 1, .requests = 2, .failed = 3};
