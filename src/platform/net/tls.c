@@ -53,17 +53,23 @@ struct tls_conn {
 
 static _Thread_local int64_t net_allocated; /* in bytes, by OpenSSL in this thread */
 
+/* Includes the size word that malloc adds. It matters, because a parsed message consists of tiny blocks. */
+static int64_t block_bytes(void *p)
+{
+    return p != NULL ? (int64_t)(malloc_usable_size(p) + sizeof(size_t)) : 0;
+}
+
 static void counted_free(void *p, const char *file, int line)
 {
-    net_allocated -= (int64_t)malloc_usable_size(p);
+    net_allocated -= block_bytes(p);
     free(p);
 }
 
 static void *counted_realloc(void *p, size_t size, const char *file, int line)
 {
-    net_allocated -= (int64_t)malloc_usable_size(p);
+    net_allocated -= block_bytes(p);
     p = xrealloc_or_free(p, (long)size);
-    net_allocated += (int64_t)malloc_usable_size(p);
+    net_allocated += block_bytes(p);
     return p;
 }
 

@@ -100,7 +100,8 @@ def test_a_server_that_cannot_accept_tls_clients_exits(server, tmp_path, listene
 
     with RespClient(s.unix_path) as client, contextlib.suppress(Closed, ConnectionError):
         for port in range(1, 1000):
-            client.call("REGISTER", "web", "10.0.0.1", port, "META", "padding", "x" * 8000)
+            padding = [word for key in "abcd" for word in ("META", key, "x" * 4000)]
+            assert not isinstance(client.call("REGISTER", "web", "10.0.0.1", port, *padding), Error)
             if not accepts_tls():
                 break
     wait_until(lambda: not accepts_tls() and not s.is_running(), what="the server exits")
@@ -233,7 +234,8 @@ def test_the_tags_that_a_listing_remembers_count_as_buffers(server):
         pipeline.execute()
     with contextlib.ExitStack() as stack:
         sock = stack.enter_context(socket.create_connection(split_address(s.http), TIMEOUT_S))
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 100000)
         sock.sendall(b"GET /v1/catalog/services HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        assert len(stack.enter_context(sock.makefile("rb")).read(2 * MB)) == 2 * MB
-        assert s.call("INFO")["http_buffered_bytes"] > 2 * MB
+        assert len(stack.enter_context(sock.makefile("rb")).read(3 * MB)) == 3 * MB
+        assert s.call("INFO")["http_buffered_bytes"] > 100000
     wait_until(lambda: s.call("INFO")["http_buffered_bytes"] == 0)

@@ -2,10 +2,61 @@
 #include "api/http/consul/consul.h"
 #include "api/http/consul/draft.h"
 #include "api/http/consul/handlers.h"
+#include "base/hash.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/xalloc.h"
 
-#define SET_ENTRY_BYTES 96 /* what jansson needs for a key, apart from its text */
+/* ── names that a listing has written ── */
+
+#define SET_SLOTS_MIN 16
+
+/* A table with linear probing, in call->state. It holds only keyed hashes, because each reader has its own and a
+ * service can have tens of thousands of tags. */
+struct name_set {
+    uint64_t key;
+    size_t n, n_slots; /* n_slots is a power of two */
+    uint64_t slots[];  /* 0 if free */
+};
+
+/* Returns false if the set has the hash already. */
+static bool insert_hash(struct name_set *set, uint64_t hash)
+{
+    size_t at = (size_t)(hash >> 1) & (set->n_slots - 1);
+    for (; set->slots[at] != 0; at = (at + 1) & (set->n_slots - 1))
+        if (set->slots[at] == hash)
+            return false;
+    set->slots[at] = hash;
+    set->n++;
+    return true;
+}
+
+/* Creates the set, or doubles its size. */
+static void grow_set(struct http_call *call)
+{
+    struct name_set *old = call->state;
+    size_t n_slots = old != NULL ? 2 * old->n_slots : SET_SLOTS_MIN;
+    call->state_bytes = sizeof(struct name_set) + n_slots * sizeof(uint64_t);
+    struct name_set *set = xcalloc(1, call->state_bytes);
+    set->key = old != NULL ? old->key : rng_u64(&call->server->rng);
+    set->n_slots = n_slots;
+    for (size_t k = 0; old != NULL && k < old->n_slots; k++)
+        if (old->slots[k] != 0)
+            insert_hash(set, old->slots[k]);
+    free(old);
+    call->state = set;
+    call->free_state = free;
+}
+
+/* Creates the set if necessary. Returns false if it has the name already. */
+static bool add_to_set(struct http_call *call, const char *name)
+{
+    const struct name_set *old = call->state;
+    if (old == NULL || old->n >= old->n_slots / 4 * 3)
+        grow_set(call);
+    struct name_set *set = call->state;
+    return insert_hash(set, hash_text(name, set->key) | 1);
+}
 
 /* ── instances of one service ── */
 
@@ -65,26 +116,6 @@ static bool is_selected(struct http_call *call, struct json *j, struct instance 
     return is_match;
 }
 
-/* Makes call->state an empty set of names, which is a JSON object. */
-static void begin_set(struct http_call *call)
-{
-    call->state = json_object();
-    call->free_state = consul_free_json;
-}
-
-/* Returns false if the set has the name already, or if jansson runs out of memory, which fails the output. */
-static bool add_to_set(struct http_call *call, struct json *j, const char *name)
-{
-    if (json_object_get(call->state, name) != NULL)
-        return false;
-    if (json_object_set_new_nocheck(call->state, name, json_null()) != 0) {
-        j->out->failed = true;
-        return false;
-    }
-    call->state_bytes += strlen(name) + SET_ENTRY_BYTES;
-    return true;
-}
-
 /* Adds the instance's tags to the array of its service, which the first selected instance opens. While that array is
  * open, call->state is the set of the tags written so far. */
 static void list_tags(struct http_call *call, struct json *j, struct instance *i)
@@ -92,12 +123,12 @@ static void list_tags(struct http_call *call, struct json *j, struct instance *i
     if (!is_selected(call, j, i))
         return;
     if (call->state == NULL) {
-        begin_set(call);
+        grow_set(call);
         json_name(j, i->service->name);
         json_open(j, NULL, '[');
     }
     for (uint16_t k = 0; k < i->spec->n_tags; k++)
-        if (add_to_set(call, j, i->spec->more->tags[k]))
+        if (add_to_set(call, i->spec->more->tags[k]))
             json_text(j, NULL, i->spec->more->tags[k]);
 }
 
@@ -106,7 +137,7 @@ static void close_tags(struct http_call *call, struct json *j)
 {
     if (call->state != NULL)
         json_close(j, ']');
-    json_decref(call->state);
+    free(call->state);
     call->state = NULL;
     call->state_bytes = 0;
 }
@@ -158,14 +189,6 @@ static const struct instance *find_node_description(const struct http_call *call
     return guest;
 }
 
-/* Adds the node of `newest`, its newest instance, to the set in call->state. Returns the result of add_to_set. */
-static bool mark_as_listed(struct http_call *call, struct json *j, const struct instance *newest)
-{
-    if (call->state == NULL)
-        begin_set(call);
-    return add_to_set(call, j, consul_node_name(call->server, newest));
-}
-
 /* Writes the instance's node, unless a server has that name. The other nodes exist only in their instances, so each is
  * written once, at the first of them in the list. */
 static void list_node(struct http_call *call, struct json *j, struct instance *i)
@@ -174,7 +197,7 @@ static void list_node(struct http_call *call, struct json *j, struct instance *i
     if (consul_is_server(call->server, node))
         return;
     const struct instance *newest = http_ids_node_instance(call->server, node);
-    if (newest == NULL || !mark_as_listed(call, j, newest))
+    if (newest == NULL || !add_to_set(call, consul_node_name(call->server, newest)))
         return;
     const struct instance *description = find_node_description(call, node);
     if (description != NULL)

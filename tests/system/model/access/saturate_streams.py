@@ -130,7 +130,7 @@ def fill_handshakes(s):
             assert c.call("AUTH", secret("bystander")) == "OK"
 
 
-@saturates("Protocol buffers and subscriptions")
+@saturates("Protocol buffers, subscriptions and oversized TLS sessions")
 def fill_protocol_buffers(s):
     unfinished = b"*4\r\n" + 3 * (b"$44000\r\n" + 44000 * b"x" + b"\r\n")  # takes a buffer of 256 KiB
     large = encode("REGISTER", "payroll", "10.0.0.1", 80, *large_attributes())
