@@ -28,7 +28,8 @@ bool consul_is_in_pass(const struct http_call *call, const struct instance *i);
 /* Returns the nonzero X-Consul-Index of a service, which is NULL if unknown. */
 uint64_t consul_index(const struct http_server *s, const struct service *service);
 const char *consul_status(enum check_status status); /* "passing", "warning" or "critical" */
-/* Returns CHECK_CRITICAL exactly if the name lacks the instance. That is the name of ?tag, or else the service's. */
+/* Returns CHECK_CRITICAL exactly if the name lacks the instance. That is the name of ?tag, or of a tag of the
+ * instance that ?filter asks for, or else the service's. */
 enum check_status consul_served_status(const struct http_call *call, const struct instance *i);
 /* Returns whether that name has the instance only in its SRV records, for a client without a region. */
 bool consul_is_standby(const struct http_call *call, const struct instance *i);

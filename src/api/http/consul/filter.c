@@ -23,6 +23,8 @@ struct filter_parser {
     const char *at;
     const struct http_selector *selectors;
     const json_t *element;
+    const char *const *tags, *found_tag; /* see http_filter_find_tag; no test is evaluated if there are tags */
+    size_t n_tags;
     unsigned depth, n_regexes;
     const char *error, *error_at;       /* the first error and its position, or NULL */
     const char *test_at;                /* start of the current test */
@@ -360,6 +362,15 @@ static bool test_member(const struct test *t, const json_t *parent, size_t k)
 
 /* ── expressions ── */
 
+static void find_tag(struct filter_parser *p, const struct test *t)
+{
+    if (t->types[t->n - 1] != SELECT_STRINGS || t->op != TEST_CONTAINS || t->is_negated)
+        return;
+    for (size_t k = 0; k < p->n_tags && p->found_tag == NULL; k++)
+        if (strcmp(p->tags[k], t->value) == 0)
+            p->found_tag = p->tags[k];
+}
+
 /* Parses the next comparison and returns whether p->element satisfies it. Errors are recorded in p->error. */
 static bool eval_comparison(struct filter_parser *p)
 {
@@ -369,6 +380,10 @@ static bool eval_comparison(struct filter_parser *p)
     p->test_at = p->at;
     if (!read_test(p, &t))
         return false;
+    if (p->n_tags > 0) {
+        find_tag(p, &t);
+        return false;
+    }
     if (!prepare_test(p, &t))
         return false;
     return test_member(&t, p->element, 0);
@@ -438,6 +453,16 @@ int http_filter_check(const char *text, const struct http_selector *selectors, s
         return 0;
     return err_set(e, ERR_BADARG, "Failed to create boolean expression evaluator at '%.80s': %s; see rollcall-http(7)",
                    p.error_at, p.error);
+}
+
+const char *http_filter_find_tag(const char *text, const struct http_selector *selectors, const char *const *tags,
+                                 size_t n_tags)
+{
+    if (cstr_is_empty(text))
+        return NULL;
+    struct filter_parser p = {.at = text, .selectors = selectors, .tags = tags, .n_tags = n_tags};
+    eval_or(&p);
+    return p.found_tag;
 }
 
 /* ── elements ── */

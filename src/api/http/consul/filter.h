@@ -12,7 +12,7 @@ enum http_selector_type {
     SELECT_STRING,
     SELECT_NUMBER,
     SELECT_BOOL,
-    SELECT_STRINGS, /* an array of strings */
+    SELECT_STRINGS, /* an array of strings, which are always tags */
     SELECT_MAP,     /* an object with arbitrary keys; `members` is one row that describes the values */
     SELECT_OBJECT,
     SELECT_OBJECTS, /* an array of objects; a test of a member succeeds if it succeeds for any of them */
@@ -35,6 +35,9 @@ int http_parse_bool(const char *text);
 /* Validates the syntax, selectors, operators and values of a filter. Returns 0 or ERR_BADARG. A NULL or empty filter
  * matches everything, and is the only valid one if `selectors` is NULL. */
 int http_filter_check(const char *text, const struct http_selector *selectors, struct err *e) MUST_CHECK;
+/* Returns the one of `tags` that the valid filter `text` asks for first, as in `v1 in Service.Tags`, or else NULL. */
+const char *http_filter_find_tag(const char *text, const struct http_selector *selectors, const char *const *tags,
+                                 size_t n_tags);
 
 struct http_mark {
     struct json before;

@@ -121,7 +121,11 @@ enum check_status consul_own_status(const struct instance *i)
 
 static struct publish_membership membership_of(const struct http_call *call, const struct instance *i)
 {
-    return publish_tagged(call->server->deps->publisher, i, http_param(call, "tag"));
+    const struct instance_spec *spec = i->spec;
+    const char *tag = http_param(call, "tag");
+    if (tag == NULL && spec->n_tags > 0)
+        tag = http_filter_find_tag(http_param(call, "filter"), call->route->selectors, spec->more->tags, spec->n_tags);
+    return publish_tagged(call->server->deps->publisher, i, tag);
 }
 
 enum check_status consul_served_status(const struct http_call *call, const struct instance *i)

@@ -4,6 +4,7 @@ tests/sim/test_names.c follows hosts that die on virtual time."""
 import collections
 import json
 import random
+from urllib.parse import quote
 
 import pytest
 
@@ -89,6 +90,21 @@ def test_each_name_chooses_among_its_own_instances(server, seed):
             expected = chosen([m for m in members if tag in m.tags], grades, findings)
             assert ports_in(s, "all", tag, "web") == expected, (members, grades)
             assert consul_passing(s, f"&tag={tag}") == without_standbys(members, expected)
+            assert consul_passing(s, f"&filter={tag}+in+Service.Tags") == without_standbys(members, expected)
+
+
+def test_a_filter_for_a_tag_selects_the_name_of_that_tag(server):
+    s = server()
+    for port, tag, grade in (1, "v1", "up"), (2, "v1", "last_resort"), (3, "v2", "last_resort"), (4, "v3", "down"):
+        add(s, port, "TAG", "all-versions", "TAG", tag)
+        give_grade(s, port, grade)
+    for text, ports in [('"v2" in Service.Tags', {3}), ("Service.Tags contains `v2`", {3}),
+                        ('Service.Service matches "^w" and (v2 in Checks.ServiceTags)', {3}),
+                        ("v1 in Service.Tags or v2 in Service.Tags or v3 in Service.Tags", {1, 3}),
+                        ("v1 in Service.Tags", {1}), ("all-versions in Service.Tags", {1}),
+                        ("v1 not in Service.Tags", set()), ("v2 not in Service.Tags or Service.Port == 3", {1}),
+                        ("v2 in Service.ID or Service.Port != 1", set())]:
+        assert consul_passing(s, "&filter=" + quote(text)) == ports, text
 
 
 def test_another_cluster_is_preferred_to_a_last_resort(server):
