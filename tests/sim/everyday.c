@@ -21,26 +21,31 @@ static bool is_between(uint32_t ms, unsigned from_s, unsigned until_s)
 
 /* ── error responses and overload ── */
 
-/* Most instances return errors for two thirds of each period. */
-static void repeat_bad_reload(struct moment at, uint32_t period_ms, struct conditions *c)
+/* Most instances have the fault for two thirds of each period. */
+static void repeat_fault(struct moment at, enum fault_kind kind, uint32_t period_ms, struct conditions *c)
 {
     struct rng rng = {.state = at.seed + at.ms / period_ms};
     uint32_t phase_ms = at.ms % period_ms;
     for (unsigned host = 1; host <= most_of(at.n); host++) {
         uint32_t begin_ms = rng_below(&rng, RELOAD_SPREAD_MS);
         if (phase_ms >= begin_ms && phase_ms < begin_ms + period_ms * 2 / 3)
-            c->victims[BACKEND_FAILS] |= HOST(host);
+            c->victims[kind] |= HOST(host);
     }
 }
 
 void bad_reload(struct moment at, struct conditions *c)
 {
-    repeat_bad_reload(at, 60 * SECOND, c);
+    repeat_fault(at, BACKEND_FAILS, 60 * SECOND, c);
 }
 
 void quick_bad_reloads(struct moment at, struct conditions *c)
 {
-    repeat_bad_reload(at, 30 * SECOND, c);
+    repeat_fault(at, BACKEND_FAILS, 30 * SECOND, c);
+}
+
+void most_hang(struct moment at, struct conditions *c)
+{
+    repeat_fault(at, BACKEND_HANGS, 60 * SECOND, c);
 }
 
 /* The halves take turns. One fails its checks in order to drain, and stops serving 5 s later. */
@@ -53,6 +58,23 @@ void blue_green(struct moment at, struct conditions *c)
         c->failing_checks |= idle;
     if (at.ms % turn_ms >= 15 * SECOND)
         c->victims[BACKEND_FAILS] |= idle;
+}
+
+/* The last instance is the new version. It is turned on at 5 s, and rolled back at 15 s. A minute later it is turned on
+ * again, and the others are turned off. */
+void switch_after_rollback(struct moment at, struct conditions *c)
+{
+    if (is_between(at.ms, 0, 5) || is_between(at.ms, 15, 75))
+        c->victims[BACKEND_FAILS] |= HOST(at.n);
+    if (at.ms >= 80 * SECOND)
+        c->victims[BACKEND_FAILS] |= HOSTS(1, at.n - 1);
+}
+
+void errors_in_turn(struct moment at, struct conditions *c)
+{
+    const uint32_t turn_ms = 7 * SECOND;
+    if (at.ms % turn_ms < 4 * SECOND)
+        c->victims[BACKEND_FAILS] |= HOST(1 + at.ms / turn_ms % at.n);
 }
 
 void most_are_flaky(struct moment at, struct conditions *c)
@@ -75,6 +97,12 @@ void most_checks_fail(struct moment at, struct conditions *c)
 {
     if (is_between(at.ms, 0, 20))
         c->failing_checks |= HOSTS(1, most_of(at.n));
+}
+
+void most_checks_are_slow(struct moment at, struct conditions *c)
+{
+    if (is_between(at.ms, 0, 20))
+        c->slow_checks |= HOSTS(1, most_of(at.n));
 }
 
 void no_check_passes(struct moment at, struct conditions *c)
@@ -110,6 +138,17 @@ void rolling_deployment(struct moment at, struct conditions *c)
 {
     const uint32_t turn_ms = 15 * SECOND;
     restart_backends(at.ms % turn_ms, HOST(1 + at.ms / turn_ms % at.n), c);
+}
+
+/* Each instance fails its check in order to drain, and stops serving from 5 s to 9 s later. Its port stays open. */
+void draining_deployments(struct moment at, struct conditions *c)
+{
+    const uint32_t turn_ms = 14 * SECOND;
+    unsigned host = HOST(1 + at.ms / turn_ms % at.n);
+    if (is_between(at.ms % turn_ms, 0, 5))
+        c->failing_checks |= host;
+    if (is_between(at.ms % turn_ms, 5, 9))
+        c->victims[BACKEND_FAILS] |= host;
 }
 
 void crash_loop(struct moment at, struct conditions *c)
@@ -214,12 +253,14 @@ void conditions_apply(struct world *w, const struct conditions *from, const stru
         b->check_error_percent = (to->flaky_checks & b->host) != 0 ? FLAKY_CHECK_PERCENT : 0;
         if ((to->failing_checks & b->host) != 0)
             b->check_error_percent = 100;
+        b->has_slow_checks = (to->slow_checks & b->host) != 0;
         if (b->options.role != ROLE_NONE)
             b->options.role = k == to->primary ? ROLE_PRIMARY : ROLE_REPLICA;
     }
     note_hosts(w, "flaky backends", from->flaky, to->flaky);
     note_hosts(w, "failing checks", from->failing_checks, to->failing_checks);
     note_hosts(w, "flaky checks", from->flaky_checks, to->flaky_checks);
+    note_hosts(w, "slow checks", from->slow_checks, to->slow_checks);
     note_hosts(w, "primary", HOST(from->primary + 1), HOST(to->primary + 1));
     if (from->is_surge != to->is_surge)
         world_note(w, "%s: a surge of requests", to->is_surge ? "begin" : "end");

@@ -17,6 +17,7 @@ struct conditions {
     unsigned flaky;                  /* The hosts that fail 80 % of their requests and probes. */
     unsigned failing_checks;         /* The hosts on which only the health check fails. */
     unsigned flaky_checks;           /* The same, 60 % of the time. */
+    unsigned slow_checks;            /* The hosts on which only the probes time out. */
     unsigned primary;                /* The index of the backend that has that role. */
     bool is_surge;                   /* The load is 150 %. */
 };
@@ -25,7 +26,8 @@ typedef void script_fn(struct moment at, struct conditions *c);
 
 script_fn bad_reload, quick_bad_reloads, blue_green, most_are_flaky, one_is_lost, flaky_checks, most_checks_fail,
     no_check_passes, surge, break_after_surge, rolling_deployment, crash_loop, reboots, switchovers,
-    untagged_switchovers, random_mix;
+    untagged_switchovers, most_hang, most_checks_are_slow, switch_after_rollback, draining_deployments, errors_in_turn,
+    random_mix;
 
 /* These begin within the first 20 s, and affect only the servers. */
 script_fn etcd_down, etcd_full, servers_restart, server_dies;

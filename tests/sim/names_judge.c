@@ -220,7 +220,7 @@ static void track_proof(struct names_judge *j, unsigned k, const struct name *na
 /* The backends of a name. */
 struct members {
     unsigned n_broken;
-    unsigned n_with_errors; /* Those of them whose error responses the servers have been able to see. */
+    unsigned n_with_errors; /* Those of them whose error responses or hangs the servers have been able to see. */
     unsigned n_proven;      /* They work, and the servers have had the chance to learn that. */
     unsigned n_observable;  /* Those of the former that the servers can still tell from a dead one. */
     unsigned n_unprobed;    /* Those of the former that fail the server's checks because of a firewall. */
@@ -236,7 +236,8 @@ static struct members count_members(const struct names_judge *j, const struct na
         if (!backend_belongs_to(b, name))
             continue;
         m.n_broken += !backend_works(b);
-        if (!backend_works(b) && failure_of(b) == BACKEND_FAILS)
+        bool shows_hang = failure_of(b) == BACKEND_HANGS && !is_failure_hidden(w, b);
+        if (!backend_works(b) && (failure_of(b) == BACKEND_FAILS || shows_hang))
             m.n_with_errors += since(j, j->backends[k].unobservable_ms) > RETURN_MS;
         m.may_seem_alive |= j->backends[k].excused_ms == w->now_ms;
         if (!r->is_proven[k])
@@ -251,7 +252,7 @@ static struct members count_members(const struct names_judge *j, const struct na
 /* Returns how long a broken backend may stay beside one that works. */
 static uint32_t allowed_ms(const struct world *w, const struct backend *b, const struct members *m)
 {
-    /* Accepted: if most instances hang, all stay for 30 s. An unseen crash looks the same. */
+    /* Accepted: if most instances give no reply, all stay for 30 s. An unseen crash looks the same. */
     bool is_ambiguous = has_open_port(failure_of(b)) || (backend_is_heard(b) && !is_observable(w, b));
     bool are_most_broken = m->n_broken - m->n_with_errors > m->n_observable;
     return is_ambiguous && are_most_broken ? PATIENCE_MS : LEAVE_MS;

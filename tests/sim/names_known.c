@@ -16,8 +16,6 @@ struct known_error {
 static const struct known_error known_errors[] = {
     /* The primary recovers while etcd is down or full. The overlay carries no tags, so its tag waits for etcd. */
     {23, "primary.db", EMPTY_NAME, 78, 137},
-    {419, "primary.db", EMPTY_NAME, 109, 165},
-    {526, "primary.db", EMPTY_NAME, 58, 95},
     {595, "primary.db", EMPTY_NAME, 70, 126},
 
     /* A firewall fails the server's check, which is accepted while the client is heard. Here the client is cut off
@@ -29,9 +27,7 @@ static const struct known_error known_errors[] = {
     /* One instance hangs or returns errors, and a firewall or a cut makes working ones doubtful too. The doubtful ones
      * then outnumber those that are up, so the name has them all. */
     {724, "web", DEAD_BESIDE_WORKING, 51, 55},
-    {724, "v1.web", DEAD_BESIDE_WORKING, 51, 55},
     {817, "web", DEAD_BESIDE_WORKING, 52, 58},
-    {817, "v1.web", DEAD_BESIDE_WORKING, 52, 58},
     {849, "web", DEAD_BESIDE_WORKING, 36, 39},
 
     /* In the remaining schedules, a stranger passes the probes of a dead host whose address is not known to be vacant.

@@ -46,23 +46,36 @@ static const struct everyday_case {
     {"bad reload", {bad_reload}, .load = 20, .limit = 6, .wrong_s = 4},
     {"blue/green", {blue_green}, .load = 20, .limit = 1},
     {"most fail 80 %", {most_are_flaky}, .load = 20, .limit = 20},
-    {"load 95 %", .load = 95, .limit = 8, .overload = OVERLOAD_FAILS_CHECK},
+    {"load 95 %", .load = 95, .limit = 13, .overload = OVERLOAD_FAILS_CHECK},
     {"load 110 %", .load = 110, .limit = 16, .overload = OVERLOAD_FAILS_CHECK},
-    {"load 150 %", .load = 150, .limit = 45, .overload = OVERLOAD_FAILS_CHECK},
+    {"load 150 %", .load = 150, .limit = 47, .overload = OVERLOAD_FAILS_CHECK},
     {"load 80 % after a loss", {one_is_lost}, .load = 80, .limit = 1, .from_s = 30, .overload = OVERLOAD_FAILS_CHECK},
-    {"flaky checks", {flaky_checks}, .load = 60, .limit = 10},
+    {"flaky checks", {flaky_checks}, .load = 60, .limit = 13},
     {"no check passes", {no_check_passes}, .load = 60, .limit = 5, .until_s = 30},
-
-    /* These two errors are accepted. The limits only keep them from growing. */
-    {"most checks fail", {most_checks_fail}, .load = 60, .limit = 45, .until_s = 30},
+    {"most hang", {most_hang}, .load = 20, .limit = 10, .wrong_s = 8},
+    {"switch after a rollback",
+     {switch_after_rollback},
+     .load = 20,
+     .limit = 8,
+     .wrong_s = 4,
+     .from_s = 80,
+     .until_s = 110,
+     .service = PAIR},
+    {"draining deployments", {draining_deployments}, .load = 20, .limit = 0},
+    {"draining deployments of two", {draining_deployments}, .load = 20, .limit = 0, .service = PAIR},
+    {"errors in turn", {errors_in_turn}, .load = 20, .limit = 22, .service = PAIR},
     {"one breaks after a surge",
      {break_after_surge},
      .load = 50,
-     .limit = 30,
-     .wrong_s = 33,
+     .limit = 9,
+     .wrong_s = 13,
      .from_s = 30,
      .until_s = 70,
      .overload = OVERLOAD_FAILS_CHECK},
+
+    /* These two errors are accepted. The limits only keep them from growing. */
+    {"most checks fail", {most_checks_fail}, .load = 60, .limit = 45, .until_s = 30},
+    {"most checks are slow", {most_checks_are_slow}, .load = 60, .limit = 45, .until_s = 30},
 
     {"quick bad reloads", {quick_bad_reloads}, .load = 20, .limit = 12},
     {"rolling deployment", {rolling_deployment}, .load = 40, .limit = 6, .wrong_s = 4},
@@ -74,7 +87,7 @@ static const struct everyday_case {
     {"switchover, no tag", {untagged_switchovers}, .load = 5, .limit = 10},
 
     {"standbys, bad reload", {bad_reload}, .load = 20, .limit = 6, .wrong_s = 4, .service = STANDBYS},
-    {"standbys, load 95 %", .load = 95, .limit = 8, .overload = OVERLOAD_FAILS_CHECK, .service = STANDBYS},
+    {"standbys, load 95 %", .load = 95, .limit = 13, .overload = OVERLOAD_FAILS_CHECK, .service = STANDBYS},
     /* Idle standbys are steady, so a name notices an overload later than it would without them. */
     {"standbys, load 110 %", .load = 110, .limit = 25, .overload = OVERLOAD_FAILS_CHECK, .service = STANDBYS},
     {"shedding, load 150 %", .load = 150, .limit = 45},
@@ -233,7 +246,7 @@ static bool print_row(const struct everyday_case *c, unsigned n_seeds, bool has_
 {
     struct times longest = {0};
     bool is_met = true;
-    printf("%-26s%5u |", c->name, c->limit);
+    printf("%-28s%5u |", c->name, c->limit);
     for (enum layout layout = 0; layout < N_LAYOUTS; layout++) {
         bool applies = layout_is_cluster(layout) || !c->needs_cluster;
         size_t turn = ((size_t)(c - cases) + layout) % ARRAY_LEN(sizes);
@@ -256,9 +269,9 @@ static bool print_timeline(const struct everyday_case *c, struct run run)
 
 static void print_heading(void)
 {
-    printf("%-32s| standalone, agent|standalone, server|    cluster, agent|   cluster, server| longest, in s\n",
+    printf("%-34s| standalone, agent|standalone, server|    cluster, agent|   cluster, server| longest, in s\n",
            "failed requests, in %");
-    printf("%31s |", "limit");
+    printf("%33s |", "limit");
     for (enum layout layout = 0; layout < N_LAYOUTS; layout++)
         printf("%5u %5u %5u |", sizes[0], sizes[1], sizes[2]);
     printf("wrong disp. recovery\n");

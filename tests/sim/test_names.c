@@ -14,6 +14,8 @@
 #define ETCD       0 /* A fault of etcd has no victims. */
 
 #define SUSPECT_MS   (2 * SECOND)  /* A dead host leaves a name of which half remains. */
+#define ANSWER_MS    (4 * SECOND)  /* A name follows an error response or a promotion. */
+#define HANG_MS      (8 * SECOND)  /* It follows a hang. */
 #define LEAVE_MS     (13 * SECOND) /* A dead host leaves a name that has a working one. */
 #define DOWN_MS      (40 * SECOND) /* It leaves any other name. */
 #define PAGE_MS      (43 * SECOND) /* A name has had only last resorts for 30 s. */
@@ -324,6 +326,137 @@ static void a_name_is_complete_after_that_cut(struct trial *t)
     expect_until(t, LONG_MS, "web", FOUR_HOSTS);
 }
 
+/* ── programs hang, drain and restart ── */
+
+static void a_hung_majority_leaves(struct trial *t)
+{
+    start_four_web_hosts(t);
+    begin(t, BACKEND_HANGS, HOSTS(1, 3));
+    expect_within(t, HANG_MS, "web", HOST(4));
+    expect_until(t, LONG_MS, "web", HOST(4));
+}
+
+static void a_stall_of_all_empties_no_name(struct trial *t)
+{
+    start_four_web_hosts(t);
+    begin(t, BACKEND_HANGS, FOUR_HOSTS);
+    expect_some_until(t, HANG_MS, "web");
+    expect_until(t, 20 * SECOND, "web", FOUR_HOSTS);
+}
+
+static void a_majority_that_gives_no_reply_stays(struct trial *t)
+{
+    start_four_web_hosts(t);
+    begin(t, PROBES_DROPPED, HOSTS(1, 3));
+    wait_until(t, SILENT_MS);
+    expect_until(t, 25 * SECOND, "web", FOUR_HOSTS);
+}
+
+static void switch_hosts(struct trial *t, unsigned from, unsigned to)
+{
+    end(t, BACKEND_FAILS, to);
+    expect_within(t, ANSWER_MS, "web", from | to);
+    begin(t, BACKEND_FAILS, from);
+}
+
+static void an_old_rollback_does_not_delay_a_switch(struct trial *t)
+{
+    add(t, HOSTS(1, 2), web);
+    settle(t);
+    begin(t, BACKEND_FAILS, HOST(2));
+    wait_until(t, SILENT_MS);
+    switch_hosts(t, HOST(1), HOST(2));
+    wait_until(t, ANSWER_MS);
+    switch_hosts(t, HOST(2), HOST(1));
+    wait_until(t, 600 * SECOND);
+    switch_hosts(t, HOST(1), HOST(2));
+    expect_within(t, ANSWER_MS, "web", HOST(2));
+    expect_until(t, LONG_MS, "web", HOST(2));
+}
+
+/* Returns the primary, on host 1. Its replica is on host 2. */
+static struct backend *start_database(struct trial *t, struct backend_options options)
+{
+    add(t, HOST(1), options);
+    add(t, HOST(2), replica);
+    settle(t);
+    return &t->world->backends[0];
+}
+
+static void a_primary_outlasts_a_restart_of_its_manager(struct trial *t)
+{
+    struct backend *b = start_database(t, primary);
+    t->event_ms = t->world->now_ms;
+    b->is_role_port_closed = true;
+    expect_until(t, 8 * SECOND, "primary.db", HOST(1));
+    b->is_role_port_closed = false;
+    expect_until(t, LONG_MS, "primary.db", HOST(1));
+}
+
+/* The manager answers the health check too, so its restart looks like a crash. */
+static void a_primary_outlasts_a_refusal_of_all_checks(struct trial *t)
+{
+    start_database(t, primary);
+    begin(t, BACKEND_CRASHES, HOST(1));
+    expect_until(t, 8 * SECOND, "primary.db", HOST(1));
+    end(t, BACKEND_CRASHES, HOST(1));
+    expect_until(t, LONG_MS, "primary.db", HOST(1));
+}
+
+static void promote_after(struct trial *t, uint32_t delay_ms, bool has_crashed)
+{
+    start_over(t);
+    struct backend *b = start_database(t, primary);
+    b->is_role_port_closed = true;
+    begin(t, BACKEND_CRASHES, has_crashed ? HOST(1) : NO_HOST);
+    wait_until(t, delay_ms);
+    t->world->backends[1].options.role = ROLE_PRIMARY;
+    expect_within(t, delay_ms + ANSWER_MS, "primary.db", HOST(2));
+    expect_until(t, DOWN_MS, "primary.db", HOST(2));
+}
+
+static void a_promotion_takes_a_refused_tag(struct trial *t)
+{
+    for (uint32_t delay_ms = 0; delay_ms <= 6 * SECOND; delay_ms += 1500) {
+        promote_after(t, delay_ms, false);
+        promote_after(t, delay_ms, true);
+    }
+}
+
+static void a_primary_that_returns_as_a_replica_loses_its_tag(struct trial *t)
+{
+    struct backend *b = start_database(t, primary);
+    begin(t, BACKEND_CRASHES, HOST(1));
+    wait_until(t, 8 * SECOND);
+    b->options.role = ROLE_REPLICA;
+    end(t, BACKEND_CRASHES, HOST(1));
+    expect_within(t, ANSWER_MS, "primary.db", NO_HOST);
+}
+
+static void a_refused_tag_does_not_last(struct trial *t)
+{
+    start_database(t, primary)->is_role_port_closed = true;
+    t->event_ms = t->world->now_ms;
+    expect_within(t, DOWN_MS, "primary.db", NO_HOST);
+    expect_page_within(t, DOWN_MS, "primary.db");
+}
+
+static void crash_primary(struct trial *t, struct backend_options options)
+{
+    start_over(t);
+    start_database(t, options);
+    begin(t, BACKEND_CRASHES, HOST(1));
+    expect_page_within(t, ANSWER_MS, "primary.db");
+    expect_within(t, DOWN_MS, "primary.db", NO_HOST);
+    expect_page_until(t, LONG_MS, "primary.db");
+}
+
+static void a_crashed_primary_pages_at_once(struct trial *t)
+{
+    crash_primary(t, primary);
+    crash_primary(t, (struct backend_options){.service = "db", .role = ROLE_PRIMARY, .has_only_tag_check = true});
+}
+
 /* ── new instances ── */
 
 static void failing_newcomers_are_not_served(struct trial *t)
@@ -581,6 +714,16 @@ static const struct outcome {
     {NAMED(failures_leave_during_such_a_block), AT_AGENT},
     {NAMED(a_name_survives_a_cut_during_a_block), EVERYWHERE},
     {NAMED(a_name_is_complete_after_that_cut), EVERYWHERE},
+    {NAMED(a_hung_majority_leaves), EVERYWHERE},
+    {NAMED(a_stall_of_all_empties_no_name), EVERYWHERE},
+    {NAMED(a_majority_that_gives_no_reply_stays), AT_SERVER},
+    {NAMED(an_old_rollback_does_not_delay_a_switch), EVERYWHERE},
+    {NAMED(a_primary_outlasts_a_restart_of_its_manager), EVERYWHERE},
+    {NAMED(a_primary_outlasts_a_refusal_of_all_checks), EVERYWHERE},
+    {NAMED(a_promotion_takes_a_refused_tag), EVERYWHERE},
+    {NAMED(a_primary_that_returns_as_a_replica_loses_its_tag), EVERYWHERE},
+    {NAMED(a_refused_tag_does_not_last), EVERYWHERE},
+    {NAMED(a_crashed_primary_pages_at_once), EVERYWHERE},
     {NAMED(failing_newcomers_are_not_served), EVERYWHERE},
     {NAMED(a_full_etcd_is_like_one_that_is_down), IN_CLUSTER},
     {NAMED(a_node_that_has_just_restarted_notices_a_death), IN_CLUSTER},

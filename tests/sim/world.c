@@ -150,11 +150,11 @@ static const struct probe_result *choose_result(const struct world *w, struct ba
         return &passed;
     if (backend_has(b, HOST_DIES))
         return &no_reply;
-    if (backend_has(b, BACKEND_CRASHES))
+    if (backend_has(b, BACKEND_CRASHES) || (b->is_role_port_closed && job->check_spec->has_tag))
         return &refused;
     if (job->check_spec->type == CHECK_TCP)
         return &passed;
-    if (backend_has(b, BACKEND_HANGS))
+    if (backend_has(b, BACKEND_HANGS) || b->has_slow_checks)
         return &no_response;
     if (backend_has(b, BACKEND_FAILS))
         return &error_status;

@@ -74,6 +74,7 @@ struct backend_options {
     bool denies_role_with_429;    /* As a replica, it answers the tag check with 429 instead of 503. */
     bool is_standby;              /* It has a higher priority value than the others. */
     bool is_unchecked;            /* It has no checks and no agent, whatever the layout. */
+    bool has_only_tag_check;      /* It has a role, and no health check. */
     bool has_no_agent;            /* The server runs its checks, whatever the layout. */
     bool is_outsider;             /* Its client has a token that may write only the service "other". */
     const struct backend *claims; /* If set, the client registers the address and port of that backend instead. */
@@ -86,6 +87,8 @@ struct backend {
     unsigned n_faults[N_FAULT_KINDS]; /* The active faults of the backend and of its host. */
     unsigned error_percent;           /* A test sets this to fail a share of all requests and HTTP probes. */
     unsigned check_error_percent;     /* The same for the health check alone. */
+    bool has_slow_checks;             /* Its probes time out, although it serves requests. */
+    bool is_role_port_closed;         /* Another process answers its tag check, and is not running. */
     uint64_t idle_us;                 /* When it will have worked off the requests that it has accepted. */
     struct step_load {
         unsigned n_requests, n_shed;

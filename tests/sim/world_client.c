@@ -341,6 +341,10 @@ static struct instance_spec *make_spec(const struct backend *b)
                             .checks = checks};
     if (!b->options.is_unchecked)
         in.n_checks = b->options.role == ROLE_NONE ? 1 : CHECKS_MAX;
+    if (b->options.has_only_tag_check) {
+        in.checks++;
+        in.n_checks--;
+    }
     struct instance_spec *spec;
     must(spec_new(&in, &spec_default_limits, &spec, NULL) == 0);
     return spec;

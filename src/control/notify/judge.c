@@ -244,7 +244,7 @@ static bool has_tag_check(const struct instance *i, const char *tag)
 enum tag_state {
     TAG_UNUSED,
     TAG_MISSING, /* An instance could get the check tag. */
-    TAG_FAILING, /* Its name serves only critical instances. */
+    TAG_FAILING, /* Its name serves only critical instances, of which one may still work. */
     TAG_WORKING,
 };
 
@@ -256,10 +256,10 @@ static enum tag_state judge_tag(const struct service *s, const char *tag)
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
         bool has_tag = spec_has_check_tag(i->spec, tag);
         bool is_drained = kind_of_state[i->verdict.state] == ALERT_REMOVED;
-        bool may_be_served = instance_grade(i) != GRADE_DOWN;
+        bool may_work = instance_grade(i) != GRADE_DOWN && instance_finding(i) != FINDING_REFUSED;
         if (has_tag && instance_is_healthy(i))
             return TAG_WORKING;
-        if (has_tag && may_be_served)
+        if (has_tag && may_work)
             best = TAG_FAILING;
         else if (best == TAG_UNUSED && !is_drained && has_tag_check(i, tag))
             best = TAG_MISSING;

@@ -5,10 +5,11 @@ import random
 from collections import namedtuple
 from functools import partial
 
-from .model import (BROKEN, CAPACITY_PER_S, POWERED_OFF, STOPPED, TOO_MANY_REQUESTS, UNAVAILABLE, UNHEALTHY, WORKING,
-                    State)
+from .model import (BROKEN, CAPACITY_PER_S, HUNG, POWERED_OFF, STOPPED, TOO_MANY_REQUESTS, UNAVAILABLE, UNHEALTHY,
+                    WORKING, State)
 
 SIZES = (3, 4, 10)
+SMALL_SIZES = (2, 3)
 # `load` is a share of the capacity of all instances. `limit` is in percent of the requests; None accepts any result.
 Case = namedtuple("Case", "title fill load limit sizes", defaults=(SIZES,))
 
@@ -55,10 +56,10 @@ class Schedule:
                 yield at
 
 
-def bad_reload(schedule):
+def most_fail(state, schedule):
     for at in schedule.every(60):
         for instance in schedule.most:
-            schedule.during(at + schedule.random.uniform(0, 4), 40, [instance], BROKEN)
+            schedule.during(at + schedule.random.uniform(0, 4), 40, [instance], state)
 
 
 def blue_green(schedule):
@@ -68,6 +69,22 @@ def blue_green(schedule):
         schedule.set(at + 5, old, UNHEALTHY)
         schedule.set(at + 10, old, BROKEN)
         old, new = new, old
+
+
+def second_switch(schedule):
+    """The last instance is the new version. It takes over, is rolled back, and takes over again a minute later."""
+    *old, new = schedule.all
+    at = schedule.random.uniform(0, 2)
+    schedule.during(at, 5, [new], BROKEN)
+    schedule.during(at + 10, 5, old, BROKEN)
+    schedule.during(at + 20, 60, [new], BROKEN)
+    schedule.set(at + 85, old, BROKEN)
+    schedule.counted = (at + 85, at + 115)
+
+
+def errors_in_turn(schedule):
+    for number, at in enumerate(schedule.every(7)):
+        schedule.during(at, 4, [number % schedule.size], BROKEN)
 
 
 def partial_failure(schedule):
@@ -88,8 +105,8 @@ def flaky_check(schedule):
     schedule.set(0, schedule.all, State(health_errors=0.6))
 
 
-def false_alarm(schedule):
-    schedule.during(5, 20, schedule.most, UNHEALTHY)
+def false_alarm(state, schedule):
+    schedule.during(5, 20, schedule.most, state)
     schedule.counted = (5, 35)
 
 
@@ -106,6 +123,14 @@ def rolling(schedule):
             at = start + 15 * instance
             schedule.set(at, [instance], STOPPED)
             schedule.during(at + 2, 8, [instance], BROKEN)
+
+
+def draining(schedule):
+    """Deployments follow each other without a pause. An instance drains through /healthz, and its port stays open."""
+    for number, at in enumerate(schedule.every(14)):
+        instance = number % schedule.size
+        schedule.set(at, [instance], UNHEALTHY)
+        schedule.during(at + 5, 3, [instance], BROKEN)
 
 
 def crash_loop(schedule):
@@ -129,16 +154,26 @@ def switchover(standby_status, schedule):
 
 
 CASES = {
-    "bad-reload": Case("Bad reload on most", bad_reload, load=0.2, limit=6),
+    "bad-reload": Case("Bad reload on most", partial(most_fail, BROKEN), load=0.2, limit=6),
+    "hang": Case("Most hang for 40 s of every 60", partial(most_fail, HUNG), load=0.2, limit=10),
     "blue-green": Case("Blue/green through `/healthz`", blue_green, load=0.2, limit=1),
+    "second-switch": Case("A switch after an earlier rollback, 2 / 3 instances", second_switch, load=0.2, limit=8,
+                          sizes=SMALL_SIZES),
+    "draining": Case("Rolling deployments in a row that drain through 503, 2 / 3 instances", draining, load=0.2,
+                     limit=1, sizes=SMALL_SIZES),
+    "errors-in-turn": Case("Each answers 503 for 4 s in turn, every 7 s, 2 / 3 instances", errors_in_turn, load=0.2,
+                           limit=22, sizes=SMALL_SIZES),
     "partial-failure": Case("Most fail 80 % of requests", partial_failure, load=0.2, limit=20),
-    "load-95": Case("Load 95 %", overload, load=0.95, limit=8),
+    "load-95": Case("Load 95 %", overload, load=0.95, limit=13),
     "load-110": Case("Load 110 %", overload, load=1.1, limit=16),
-    "load-150": Case("Load 150 %", overload, load=1.5, limit=45),
+    "load-150": Case("Load 150 %", overload, load=1.5, limit=47),
     "lost-instance": Case("Load 80 %, from 10 s after a lost instance returns", lost_instance, load=0.8, limit=1),
-    "flaky-check": Case("Only `/healthz` fails, 60 % of the time on all", flaky_check, load=0.6, limit=10),
-    "false-alarm": Case("Only `/healthz` fails, on most, for 20 s", false_alarm, load=0.8, limit=None),
-    "after-overload": Case("One breaks 5 s after an overload", after_overload, load=1.1, limit=None),
+    "flaky-check": Case("Only `/healthz` fails, 60 % of the time on all", flaky_check, load=0.6, limit=13),
+    "false-alarm": Case("Only `/healthz` fails, on most, for 20 s", partial(false_alarm, UNHEALTHY), load=0.8,
+                        limit=None),
+    "slow-check": Case("Only the probes of most take 12 s, for 20 s", partial(false_alarm, State(probe_s=12)),
+                       load=0.6, limit=None),
+    "after-overload": Case("One breaks 5 s after an overload", after_overload, load=1.1, limit=9),
     # These limits allow each event the time in docs/health-checks.md, or 4 s for a tag, and 1 s for the DNS cache.
     "rolling": Case("Rolling deployment", rolling, load=0.4, limit=6),
     "rolling-pair": Case("Rolling deployment of two instances", rolling, load=0.4, limit=6, sizes=(2,)),

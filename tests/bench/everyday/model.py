@@ -13,10 +13,13 @@ HEALTH_PATH, ROLE_PATH = "/healthz", "/primary"
 STRICT_ROLE_PATH = "/primary?standbycode=503"
 
 # `errors` and `health_errors` are the shares of requests and of health probes that fail.
-State = namedtuple("State", "errors health_errors role_status is_listening has_power", defaults=(0, 0, OK, True, True))
+# A probe waits for `probe_s`, or until the state changes.
+State = namedtuple("State", "errors health_errors role_status is_listening has_power probe_s",
+                   defaults=(0, 0, OK, True, True, 0))
 WORKING = State()
 BROKEN = State(errors=1, health_errors=1)
 UNHEALTHY = State(health_errors=1)
+HUNG = State(errors=1, probe_s=math.inf)
 STOPPED = BROKEN._replace(is_listening=False)
 POWERED_OFF = STOPPED._replace(has_power=False)
 

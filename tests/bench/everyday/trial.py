@@ -52,20 +52,35 @@ class EverydayNetwork:
 class ProbeConnection(asyncio.Protocol):
     def __init__(self, endpoint):
         self.endpoint, self.transport, self.request = endpoint, None, b""
+        self.delayed = None  # the timer of a response that is waiting
 
     def connection_made(self, transport):
         self.transport = transport
-        self.endpoint.transports.add(transport)
+        self.endpoint.connections.add(self)
 
     def connection_lost(self, _error):
-        self.endpoint.transports.discard(self.transport)
+        self.endpoint.connections.discard(self)
+        if self.delayed:
+            self.delayed.cancel()
 
     def data_received(self, data):
         self.request += data
-        if self.request.endswith(b"\r\n\r\n"):
-            status = self.endpoint.probe(self.request.split()[1].decode())
-            self.transport.write(b"HTTP/1.1 %d Status\r\nContent-Length: 0\r\n\r\n" % status)
-            self.request = b""
+        if not self.request.endswith(b"\r\n\r\n"):
+            return
+        if delay_s := self.endpoint.backend.state.probe_s:
+            self.delayed = asyncio.get_running_loop().call_later(delay_s, self.respond)
+        else:
+            self.respond()
+
+    def respond(self):
+        status = self.endpoint.probe(self.request.split()[1].decode())
+        self.transport.write(b"HTTP/1.1 %d Status\r\nContent-Length: 0\r\n\r\n" % status)
+        self.request, self.delayed = b"", None
+
+    def resume(self):
+        if self.delayed:
+            self.delayed.cancel()
+            self.respond()
 
 
 class Endpoint:
@@ -74,7 +89,7 @@ class Endpoint:
     def __init__(self, service, backend, host, port):
         self.service, self.backend, self.host, self.port = service, backend, host, port
         self.record = address_record(host.address)
-        self.listener, self.transports, self.probes = None, set(), 0
+        self.listener, self.connections, self.probes = None, set(), 0
 
     async def listen(self):
         if self.listener is None:
@@ -86,8 +101,8 @@ class Endpoint:
         if self.listener is not None:
             self.listener.close()
             self.listener = None
-        for transport in self.transports:
-            transport.abort()
+        for connection in self.connections:
+            connection.transport.abort()
 
     def probe(self, path):
         now = time.monotonic()
@@ -154,6 +169,8 @@ class Player:
             await asyncio.to_thread(self.system.boot, endpoint.host)
         if state.is_listening:
             await endpoint.listen()
+            for connection in endpoint.connections:
+                connection.resume()
         else:
             endpoint.close()
 

@@ -32,7 +32,7 @@ static struct observation take_observation(unsigned *number)
     unsigned k = take(number, 2 + 4 * ARRAY_LEN(durations_ms));
     if (k < 2)
         return (struct observation){.sign = k == 0 ? SIGN_ABSENT : SIGN_SUCCESS};
-    return (struct observation){SIGN_TIMEOUT + (k - 2) % 4, durations_ms[(k - 2) / 4]};
+    return (struct observation){SIGN_UNKNOWN + (k - 2) % 4, durations_ms[(k - 2) / 4]};
 }
 
 /* Calls `test` with all the evidence that a server can have. */
@@ -57,7 +57,7 @@ static void for_all_evidence(void (*test)(struct evidence ev))
             return;
         bool has_two_probes = ev.probed.sign != SIGN_ABSENT && ev.port.sign != SIGN_ABSENT;
         bool is_odd_port =
-            ev.port.sign == SIGN_TIMEOUT || ev.port.sign == SIGN_ERROR || ev.port.failing_ms == FAILING_FINAL;
+            ev.port.sign == SIGN_UNKNOWN || ev.port.sign == SIGN_ERROR || ev.port.failing_ms == FAILING_FINAL;
         if (!has_two_probes && !is_odd_port && ev.reported.sign != SIGN_NO_REPLY)
             test(ev);
     }
@@ -217,10 +217,10 @@ static bool is_expected(const struct candidate *all, struct candidate c)
         if (other->grade == GRADE_UP && other->priority <= c.priority)
             displaces_all = false;
     }
-    bool do_most_hang = with[FINDING_FAILING] > n[GRADE_UP];
+    bool are_most_unreachable = with[FINDING_FAILING] > n[GRADE_UP];
     bool do_survivors_fail = with[FINDING_ERROR] > 0 && with[FINDING_UNSTEADY] >= with[FINDING_NONE];
     if (c.grade == GRADE_DOUBTFUL)
-        return n[GRADE_UP] == 0 || ((do_most_hang || do_survivors_fail) && !displaces_all);
+        return n[GRADE_UP] == 0 || ((are_most_unreachable || do_survivors_fail) && !displaces_all);
     if (c.grade == GRADE_LAST_RESORT)
         return n[GRADE_UP] + n[GRADE_DOUBTFUL] == 0;
     return c.grade == GRADE_UP;
