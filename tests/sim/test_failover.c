@@ -379,25 +379,30 @@ static void closed_connections_cause_few_probes(void **state)
     assert_int_equal(f.n_removals, 0);
 }
 
-static void failing_majority_stays_unless_it_responds_with_errors(void **state)
+static void failing_majority_stays_only_if_its_hosts_give_no_reply(void **state)
 {
     static const enum fault faults[] = {HANG, DROP, ERROR_STATUS};
     for (unsigned seed = 0; seed < RUNS; seed++) {
         unsigned n = 1 + seed % 7;
         begin(seed, n, HTTP);
         unsigned n_failing = 1 + seed / 7 % n;
-        bool do_leave = faults[seed % 3] == ERROR_STATUS ? n_failing < n : 2 * n_failing <= n;
+        bool do_leave = faults[seed % 3] == DROP ? 2 * n_failing <= n : n_failing < n;
         assert_int_equal(count_fast_removals(n_failing, faults[seed % 3]), do_leave ? n_failing : 0);
     }
 }
 
-static void overload_of_twenty_seconds_keeps_half(void **state)
+static void stall_of_all_narrows_the_name_only_briefly(void **state)
 {
     begin(0, 100, HTTP);
     for (unsigned k = 0; k < f.n; k++)
         inject(k, HANG, 20 * SECOND);
-    run(40 * SECOND);
-    assert_int_equal(f.fewest_served, 50);
+    unsigned narrow_ms = 0;
+    for (unsigned ms = 0; ms < 40 * SECOND; ms += TICK_MS) {
+        run(TICK_MS);
+        narrow_ms += 2 * n_chosen() < f.n ? TICK_MS : 0;
+    }
+    assert_true(f.fewest_served > 0);
+    assert_in_range(narrow_ms, 0, 2 * SECOND);
     assert_int_equal(registry_service(f.registry, "web")->n_chosen, 100);
 }
 
@@ -458,8 +463,8 @@ static void slow_instances_are_served(void **state)
         for (unsigned k = 0; k < n; k++)
             f.backends[k].work_ms = 2100 + seed * 130;
         run(90 * SECOND);
-        assert_true(2 * f.fewest_served >= n);
-        assert_in_range(f.n_removals, 0, n == 1 ? 0 : n);
+        assert_true(f.fewest_served > 0);
+        assert_in_range(f.n_removals, 0, 2 * (n - 1)); /* All but the last to fail, and all but the first to pass. */
         f.n_removals = 0;
         run(600 * SECOND);
         assert_int_equal(f.n_removals, 0);
@@ -611,8 +616,8 @@ int main(void)
         TEST(suspension_of_the_server_removes_nothing),
         TEST(crash_just_after_a_reload_is_noticed),
         TEST(closed_connections_cause_few_probes),
-        TEST(failing_majority_stays_unless_it_responds_with_errors),
-        TEST(overload_of_twenty_seconds_keeps_half),
+        TEST(failing_majority_stays_only_if_its_hosts_give_no_reply),
+        TEST(stall_of_all_narrows_the_name_only_briefly),
         TEST(refusing_instances_stay_only_if_nothing_else_does),
         TEST(last_instance_leaves_once_another_returns),
         TEST(established_failure_is_probed_at_the_interval),

@@ -83,8 +83,9 @@ def second_switch(schedule):
 
 
 def errors_in_turn(schedule):
-    for number, at in enumerate(schedule.every(7)):
-        schedule.during(at, 4, [number % schedule.size], BROKEN)
+    delay = schedule.random.uniform(0, 2)
+    for number, at in enumerate(range(0, math.ceil(schedule.seconds), 7)):
+        schedule.during(at + delay, 4, [number % schedule.size], BROKEN)
 
 
 def partial_failure(schedule):
