@@ -16,6 +16,7 @@
 struct manifest_report {
     struct check_report stated; /* Its status is CHECK_NONE if there is nothing to report. It names no check. */
     char *output;               /* owns stated.note; may be NULL */
+    uint64_t passed_ms;         /* that of check_passed_ms, on the monotonic clock; 0 if it is not to be reported */
 };
 
 struct manifest_item {

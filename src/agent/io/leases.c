@@ -9,6 +9,7 @@
 
 #include "base/hash.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/must.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
@@ -287,6 +288,9 @@ static size_t encode_reports(struct lease_client *c, struct lease *lease, bool o
         char position[sizeof("65535")];
         *decimal_put(position, (uint16_t)(k + 1)) = '\0';
         stated.check = position;
+        uint64_t passed_ms = a->item->reports[k].passed_ms;
+        if (passed_ms != 0 && client_may_use(&c->client, FEATURE_PASSED))
+            stated.passed_age_ms = (uint32_t)MIN(clock_mono_ms() - passed_ms + 1, UINT32_MAX);
         struct report_command command;
         size_t argc = report_command_init(&command, a->service, a->lease.id, &stated);
         client_encode(requests, command.argv, argc);

@@ -137,7 +137,7 @@ static void write_resolution(struct writer *w, const struct render_context *cont
 }
 
 /* Writes the fields that appear only if they apply: an override, a host drain, the cause of a failure, an overdue
- * check, and the addresses of a host name. */
+ * check, the proof of a probe, and the addresses of a host name. */
 static void write_rare_fields(struct writer *w, const struct render_context *context, const struct instance *i)
 {
     char reason[CHECKS_REASON_MAX];
@@ -161,6 +161,9 @@ static void write_rare_fields(struct writer *w, const struct render_context *con
         writer_number(w, "silent_ms", i->checks->renew_timeout_ms);
     if (instance_has_lost_address(i, i->spec))
         writer_text(w, "address_lost", LOST_ADDRESS_REASON);
+    enum proof proof = instance_proof(i);
+    if (proof != PROOF_UNAVAILABLE)
+        writer_bool(w, "probed", proof == PROOF_GIVEN);
     if (i->spec->has_host)
         write_resolution(w, context, i);
 }

@@ -48,7 +48,8 @@ static const struct command table[] = {
     {"AGENT", 2, 2, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<suffix>",
      "lists the instances of one agent, whose IDs end with a hyphen and the suffix", command_agent},
     {"REPORT", 4, REPORT_ARGC_MAX, RIGHT_WRITE, COMMAND_URGENT,
-     "<service> <id> PASSING|WARNING|CRITICAL [note] [CHECK check] [FAILURE kind] [FAILING seconds] [PUBLIC bytes]",
+     "<service> <id> PASSING|WARNING|CRITICAL [note] [CHECK check] [FAILURE kind] [FAILING seconds] [PUBLIC bytes] "
+     "[PASSED ms]",
      "reports the status of a ttl (heartbeat) check; takes effect immediately", command_report},
     {"PICK", 2, 6, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<service> [TAG t] [PORT name]",
      "selects one instance with the same load balancing as DNS; returns its address, port and id", command_pick},

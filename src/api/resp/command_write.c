@@ -361,18 +361,6 @@ enum command_outcome command_override(struct command_call *call)
     return COMMAND_EVENT;
 }
 
-/* HOST <address>: starts the reply that lists the readable instances on that host, or replies with an error. */
-static enum command_outcome list_host(struct command_call *call)
-{
-    const struct render_context context = command_context(call);
-    struct override_host host;
-    struct err e;
-
-    if (override_host_parse(call->argv[1].text, &host, &e) != 0)
-        return command_fail_err(call, &e);
-    return command_start_listing(call, listing_of_host(&context, &host));
-}
-
 /* AGENT <suffix>: starts the reply that lists the readable instances of that agent, or replies with an error. */
 enum command_outcome command_agent(struct command_call *call)
 {
@@ -414,6 +402,21 @@ static const char *authorized_host(struct command_call *call)
         return NULL;
     }
     return is_own ? own : host;
+}
+
+/* HOST <address>: starts the reply that lists the readable instances on that host, or replies with an error. */
+static enum command_outcome list_host(struct command_call *call)
+{
+    const struct render_context context = command_context(call);
+    struct override_host host;
+    struct err e;
+
+    const char *name = stands_for_own_host(call->argv[1].text) ? authorized_host(call) : call->argv[1].text;
+    if (name == NULL)
+        return COMMAND_REPLIED;
+    if (override_host_parse(name, &host, &e) != 0)
+        return command_fail_err(call, &e);
+    return command_start_listing(call, listing_of_host(&context, &host));
 }
 
 /* HOST <address> [DRAIN [reason]|OFF]: lists the host's instances, or prepares the event that starts or ends its drain.
@@ -482,8 +485,13 @@ static enum command_outcome read_report_option(struct command_call *call, size_t
         if (!command_parse_number(value, &len) || len == 0 || len >= CHECK_OUTPUT_MAX)
             return command_bad_arg(call, k + 1, "a number from 1 to 511");
         report->public_len = (uint16_t)len;
+    } else if (command_is(keyword, "PASSED") && report->passed_age_ms == 0) {
+        uint64_t age_ms;
+        if (!command_parse_number(value, &age_ms) || age_ms == 0)
+            return command_bad_arg(call, k + 1, "a positive number of milliseconds");
+        report->passed_age_ms = (uint32_t)MIN(age_ms, UINT32_MAX);
     } else {
-        return command_bad_arg(call, k, "CHECK, FAILURE, FAILING or PUBLIC, each at most once");
+        return command_bad_arg(call, k, "CHECK, FAILURE, FAILING, PUBLIC or PASSED, each at most once");
     }
     return COMMAND_EVENT;
 }

@@ -164,7 +164,7 @@ static bool may_move(const struct confirmer *c, struct instance *i)
     for (uint16_t k = 0; k < i->checks->n; k++)
         if (is_node_specific(i, &i->checks->specs[k]))
             return false;
-    return i->checks->movable_ms <= c->deps.time->now_ms;
+    return i->checks->movable_s <= c->deps.time->now_ms / 1000;
 }
 
 /* Queues a request that peers repeat the failed probe `ev`, and schedules the next batch. `is_early` means that the

@@ -136,7 +136,8 @@ struct instance_checks {
     bool is_suspected : 1;        /* See EVENT_SUSPICION. A renewal or a reply to a probe ends that. */
     uint64_t flap_ms;             /* Lease clock time at which the leaky bucket of health changes will be empty. */
     uint64_t suppressed_until_ms; /* End of the latest flap suppression on the lease clock, or 0. */
-    uint64_t movable_ms;          /* In a cluster, the end of the cooldown after a takeover, on the lease clock. */
+    uint32_t movable_s;           /* In a cluster, the end of the cooldown after a takeover, on the lease clock. */
+    uint32_t undrained_s;         /* When the last drain ended, on the lease clock and rounded up, or 0. */
     uint64_t overlap_until_ms;    /* Until then, a check tag may be moving in its service, on the lease clock. */
     uint64_t renew_by_ms;         /* When RENEW_TIMEOUT ends on the lease clock; 0 unless it is running. */
     uint32_t renew_timeout_ms;
@@ -259,6 +260,15 @@ struct evidence instance_evidence(const struct instance *i, uint64_t now_ms);
 bool instance_has_only_standbys(const struct instance *i);
 /* Returns the outcome of check `k` of instance_check_spec, whichever node runs it. */
 enum check_outcome instance_check_outcome(const struct instance *i, size_t k);
+/* Whether the checks vouch for the program that runs now. It may have restarted during a drain, and a check keeps its
+ * status for some time. */
+enum proof {
+    /* Another node owns the instance, or none of its health checks has frequent probes whose times are known. */
+    PROOF_UNAVAILABLE,
+    PROOF_PENDING,
+    PROOF_GIVEN, /* If a drain has ended, each such check has passed its latest probe, which began after that. */
+};
+enum proof instance_proof(const struct instance *i);
 /* Returns whether this node has accepted or refused a renewal of the instance since the previous call. */
 bool instance_take_heard(struct instance *i);
 

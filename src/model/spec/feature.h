@@ -12,7 +12,8 @@
 
 #define FEATURE_LEVEL_1_2 2
 #define FEATURE_LEVEL_2_0 3
-#define FEATURE_LEVEL_OWN FEATURE_LEVEL_2_0
+#define FEATURE_LEVEL_2_1 4
+#define FEATURE_LEVEL_OWN FEATURE_LEVEL_2_1
 
 /* The oldest release that this one works beside. */
 #define FEATURE_LEVEL_OLDEST   FEATURE_LEVEL_1_2
@@ -30,6 +31,10 @@ enum feature {
     FEATURE_UNREADY = FEATURE_LEVEL_2_0,
     /* The attribute HOST_RANK, and the reverse names of hosts. */
     FEATURE_HOST_NAMES = FEATURE_LEVEL_2_0,
+    /* PASSED in REPORT. */
+    FEATURE_PASSED = FEATURE_LEVEL_2_1,
+    /* HOST with "@ADDRESS" and no further argument. */
+    FEATURE_OWN_LISTING = FEATURE_LEVEL_2_1,
 };
 
 #endif

@@ -46,6 +46,7 @@ static const struct api_member instance[] = {
     {"records", "map of array of string",
      "The instance's record types in each name, by the labels before the service."},
     {"draining", "boolean", NULL},
+    {"probed", "optional boolean", "Whether its checks have passed since its last drain. Only its owner knows."},
     {"state_remaining_ms", "integer", "The time until the state held or lost ends, or 0."},
     {"lease_ms", "integer", "The lease duration; 0 for a permanent instance."},
     {"owner", "null or string", "The cluster node that holds the lease, unless it is this one."},
