@@ -1,20 +1,30 @@
-/* rollcall drain: removes an instance from DNS responses. With --wait, waits until cached responses have expired. */
+/* rollcall drain: removes an instance from DNS responses. With --wait, it first waits until the affected
+ * services can spare it (cli/disruption.h), and afterwards until cached responses have expired. */
 #include <poll.h>
 #include <stdio.h>
+#include <string.h>
 
+#include "base/duration.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
 #include "cli/cmd/table.h"
+#include "cli/disruption.h"
 #include "cli/input/endpoint.h"
 #include "cli/input/instance.h"
 #include "model/spec/spec.h"
 #include "client/machine.h"
 
-enum { KEY_OFF = 1, KEY_WAIT, KEY_HOST, KEY_SELF, KEY_REASON };
+#define MAX_WAIT_DEFAULT_MS 300000
+#define POLL_MS             500
+
+enum { KEY_OFF = 1, KEY_WAIT, KEY_MAX_WAIT, KEY_EXCEPT, KEY_FORCE, KEY_HOST, KEY_SELF, KEY_REASON };
 
 const struct arg_row drain_options[] = {
     {KEY_OFF, 0, "off", NULL, "stop draining and return the instance to service"},
-    {KEY_WAIT, 'w', "wait", NULL, "wait until cached DNS responses have expired and the instance is safe to stop"},
+    {KEY_WAIT, 'w', "wait", NULL, "wait until it is safe to stop the instance; with --off, until it works"},
+    {KEY_MAX_WAIT, 0, "max-wait", "DURATION", "fail if no working instance appears in this time (default: 5m)"},
+    {KEY_EXCEPT, 0, "except", "SERVICE", "do not wait for a working instance of this service; may be repeated"},
+    {KEY_FORCE, 0, "force", NULL, "drain at once, and wait only until cached DNS responses have expired"},
     {KEY_HOST, 0, "host", "ADDRESS", "drain all instances on a host, including those that register later"},
     {KEY_SELF, 0, "self", NULL, "drain this host's own instances, with the token that registers them"},
     {KEY_REASON, 0, "reason", "TEXT", "reason for draining the host"},
@@ -22,11 +32,62 @@ const struct arg_row drain_options[] = {
 };
 
 struct drain_request {
-    const char *host; /* NULL to drain the instance that the operands name */
+    const char *host; /* NULL to drain `instance` */
     struct endpoint_operand host_buffer;
+    struct instance_operand instance;
+    char own_host[KEEPER_MAX + 1]; /* what --self stands for in HOST */
     const char *reason;
-    bool is_off, should_wait, is_self;
+    struct disruption_scope scope;
+    uint64_t max_wait_ms;
+    bool is_off, should_wait, is_forced, is_self, has_max_wait;
 };
+
+/* ── options ── */
+
+static int add_exception(struct cli *cli, struct disruption_scope *scope, const char *service)
+{
+    struct err e;
+    if (stored_service_name_check(service, &e) != 0)
+        return cli_usage(cli, "--except: %s", e.text);
+    if (scope->n_excepted == DISRUPTION_EXCEPTED_MAX)
+        return cli_usage(cli, "--except is given more than %d times; use --force", DISRUPTION_EXCEPTED_MAX);
+    scope->excepted[scope->n_excepted++] = service;
+    return CLI_OK;
+}
+
+static int read_option(struct cli *cli, int key, const char *value, struct drain_request *request)
+{
+    switch (key) {
+    case KEY_OFF:
+        request->is_off = true;
+        break;
+    case KEY_WAIT:
+        request->should_wait = true;
+        break;
+    case KEY_MAX_WAIT:
+        request->has_max_wait = true;
+        if (duration_parse(value, &request->max_wait_ms) != 0)
+            return cli_usage(cli, "invalid --max-wait \"%s\": expected a duration such as 30s or 5m", value);
+        break;
+    case KEY_EXCEPT:
+        return add_exception(cli, &request->scope, value);
+    case KEY_FORCE:
+        request->should_wait = request->is_forced = true;
+        break;
+    case KEY_HOST:
+        if (request->host != NULL)
+            return cli_usage(cli, "--host is given twice");
+        request->host = endpoint_host(value, &request->host_buffer);
+        break;
+    case KEY_SELF:
+        request->is_self = true;
+        break;
+    case KEY_REASON:
+        request->reason = value;
+        break;
+    }
+    return CLI_OK;
+}
 
 /* Fills in `request`, and checks the operands and the combination of options. Returns CLI_OK, or CLI_USAGE after
  * printing an error. */
@@ -34,18 +95,8 @@ static int parse_options(struct cli *cli, struct args *a, struct drain_request *
 {
     const struct arg_row *option;
     while ((option = cli_next_option(cli, a)) != NULL)
-        if (option->key == KEY_OFF)
-            request->is_off = true;
-        else if (option->key == KEY_WAIT)
-            request->should_wait = true;
-        else if (option->key == KEY_REASON)
-            request->reason = a->value;
-        else if (option->key == KEY_SELF)
-            request->is_self = true;
-        else if (request->host == NULL)
-            request->host = endpoint_host(a->value, &request->host_buffer);
-        else
-            return cli_usage(cli, "--host is given twice");
+        if (read_option(cli, option->key, a->value, request) != CLI_OK)
+            return CLI_USAGE;
     if (request->is_self && request->host != NULL)
         return cli_usage(cli, "--self and --host cannot be combined");
     if (request->is_self)
@@ -59,22 +110,60 @@ static int parse_options(struct cli *cli, struct args *a, struct drain_request *
         return status;
     if (request->host_buffer.port[0] != '\0')
         cli_fail(CLI_OK, "warning: --host ignores the port, and applies to every instance on %s", request->host);
-    if (request->is_off && request->should_wait)
-        return cli_usage(cli, "--off and --wait cannot be combined");
+    if (request->is_off && request->is_forced)
+        return cli_usage(cli, "--off and --force cannot be combined");
+    if (!request->should_wait && (request->has_max_wait || request->scope.n_excepted > 0))
+        return cli_usage(cli, "--max-wait and --except require --wait");
     bool drains_host = request->host != NULL && !request->is_off;
     if (request->reason != NULL && !drains_host)
         return cli_usage(cli, "--reason requires --host or --self, and cannot be combined with --off");
     return CLI_OK;
 }
 
-static int drain_instance(struct cli *cli, const struct args *a, bool is_off, struct reply *out)
+/* ── requests ── */
+
+/* Finds the TOKEN@HOST of --self at a server that cannot list "@ADDRESS". Such a server names it when it rejects an
+ * address that is not the client's. */
+static int ask_own_host(struct cli *cli, char out[KEEPER_MAX + 1])
 {
-    struct instance_operand instance;
-    int status = instance_find(cli, a->operands, a->n_operands, &instance);
+    static const char advice[] = "use --host ";
+    struct reply r;
+    int status = cli_request_unchecked(cli, (const char *const[]){"HOST", "@unknown", "OFF"}, 3, &r);
     if (status != CLI_OK)
         return status;
-    const char *const argv[] = {"DRAIN", instance.service, instance.id, "OFF"};
-    return instance_request(cli, &instance, argv, is_off ? 4 : 3, REPLY_NUMBER, out);
+    const char *found = r.type == REPLY_ERROR ? strstr(r.text, advice) : NULL;
+    if (found == NULL)
+        return cli_check("HOST", REPLY_ERROR, &r);
+    snprintf(out, KEEPER_MAX + 1, "%s", found + strlen(advice));
+    reply_fini(&r);
+    return CLI_OK;
+}
+
+/* Completes request->scope, so that it selects what the drain will. */
+static int find_targets(struct cli *cli, struct drain_request *request)
+{
+    struct client c;
+    request->scope.service = request->instance.service;
+    request->scope.id = request->instance.id;
+    request->scope.host = request->is_self ? request->own_host : request->host;
+    if (request->host == NULL)
+        return instance_resolve_id(cli, &request->instance);
+    if (!request->is_self)
+        return CLI_OK;
+    int status = cli_open(cli, &c);
+    if (status != CLI_OK)
+        return status;
+    request->own_host[0] = '@';
+    client_local_address(&c, request->own_host + 1);
+    bool can_list = client_may_use(&c, FEATURE_OWN_LISTING);
+    client_close(&c);
+    return can_list ? CLI_OK : ask_own_host(cli, request->own_host);
+}
+
+static int drain_instance(struct cli *cli, struct drain_request *request, struct reply *out)
+{
+    const char *const argv[] = {"DRAIN", request->instance.service, request->instance.id, "OFF"};
+    return instance_request(cli, &request->instance, argv, request->is_off ? 4 : 3, REPLY_NUMBER, out);
 }
 
 /* Starts or ends the drain of a host, and stores the server's number in `out`. Warns if that is 0, which means that the
@@ -120,7 +209,7 @@ static int drain_self(struct cli *cli, const struct drain_request *request, stru
 
 /* Prints the outcome of the command. `result` is the server's reply. After --off for a host, it is nonzero if the host
  * was drained. Otherwise it is the number of seconds until cached DNS responses have expired. */
-static void print_result(const struct cli *cli, const struct drain_request *request, long long result)
+static void print_result(const struct cli *cli, const struct drain_request *request, long long result, bool is_safe)
 {
     bool ends_host_drain = request->is_off && request->host != NULL;
     if (cli->is_json && ends_host_drain)
@@ -129,34 +218,151 @@ static void print_result(const struct cli *cli, const struct drain_request *requ
         printf("{\"safe_s\":%lld}\n", result);
     else if (request->is_off)
         printf("no longer draining; %s instance is served if it is healthy\n", request->host != NULL ? "each" : "the");
-    else
+    else if (is_safe)
         printf("draining, safe to stop in %llds\n", result);
+    else
+        printf("draining, cached responses expire in %llds\n", result);
     fflush(stdout);
+}
+
+/* Starts or ends the drain, and prints the outcome. With --wait, then sleeps until cached responses have expired. */
+static int change_drain(struct cli *cli, struct drain_request *request, bool is_safe)
+{
+    struct reply r;
+    int status;
+    if (request->is_self)
+        status = drain_self(cli, request, &r);
+    else if (request->host != NULL)
+        status = drain_host(cli, request, &r);
+    else
+        status = drain_instance(cli, request, &r);
+    if (status != CLI_OK)
+        return status;
+    uint64_t safe_ms = clock_mono_ms() + (uint64_t)MAX(r.number, 0) * 1000;
+    print_result(cli, request, r.number, is_safe);
+    reply_fini(&r);
+    while (request->should_wait && !request->is_off && clock_mono_ms() < safe_ms)
+        (void)poll(NULL, 0, clock_left_ms(safe_ms));
+    return CLI_OK;
+}
+
+/* ── --wait ── */
+
+/* Appends what the command has yet to wait for, or nothing. */
+static void describe_wait(const struct drain_request *request, struct disruption *d, struct buf *out)
+{
+    if (request->is_off && d->n_targets == 0)
+        buf_puts(out, "an instance to register");
+    else if (d->awaited.len > 0)
+        buf_printf(out, "%s working instance of %s", request->is_off ? "a" : "another", buf_cstr(&d->awaited));
+}
+
+static int give_up(const struct drain_request *request, const char *awaited)
+{
+    char limit[DURATION_TEXT_MAX];
+    cli_fail(CLI_REFUSED, "gave up after %s of waiting for %s", duration_format(request->max_wait_ms, limit), awaited);
+    if (request->is_off)
+        return cli_fail(CLI_REFUSED, "the drain has ended all the same; --except SERVICE skips a service");
+    return cli_fail(CLI_REFUSED, "nothing was drained; to drain anyway, add --except SERVICE or --force");
+}
+
+/* Polls until nothing is awaited or the time is up. Once it waits, it also outlasts a restart of the server. The caller
+ * frees `d`, which receives the last assessment. */
+static int await_services(struct cli *cli, const struct drain_request *request, struct disruption *d)
+{
+    enum disruption_question question = request->is_off ? DISRUPTION_IS_RELEASED : DISRUPTION_MAY_DRAIN;
+    uint64_t start_ms = clock_mono_ms();
+    struct buf announced = {0};
+    int status = disruption_assess(cli, &request->scope, question, d);
+    if (status != CLI_OK)
+        return status;
+    for (;;) {
+        if (status == CLI_OK) {
+            struct buf awaited = {0};
+            describe_wait(request, d, &awaited);
+            if (awaited.len > 0 && strcmp(buf_cstr(&awaited), buf_cstr(&announced)) != 0)
+                cli_fail(CLI_OK, "waiting for %s", buf_cstr(&awaited));
+            buf_fini(&announced);
+            announced = awaited;
+        }
+        if (announced.len == 0)
+            break;
+        if (clock_mono_ms() - start_ms >= request->max_wait_ms) {
+            status = give_up(request, buf_cstr(&announced));
+            break;
+        }
+        (void)poll(NULL, 0, POLL_MS);
+        disruption_fini(d);
+        status = disruption_assess(cli, &request->scope, question, d);
+    }
+    buf_fini(&announced);
+    if (status == CLI_OK && d->unproven.len > 0)
+        cli_fail(CLI_OK, "relying on the grade of %s, because no time of a recent probe is known",
+                 buf_cstr(&d->unproven));
+    return status;
+}
+
+static void print_success(const struct cli *cli, const char *line)
+{
+    if (!cli->is_json)
+        puts(line);
+}
+
+/* Another host may have drained at the same moment, so the last line rests on a new assessment. */
+static int report_remainder(struct cli *cli, const struct drain_request *request)
+{
+    struct disruption d;
+    int status = disruption_assess(cli, &request->scope, DISRUPTION_WHAT_IS_LEFT, &d);
+    if (status != CLI_OK)
+        cli_fail(status, "drained, but cannot tell whether other instances still work");
+    else if (d.emptied.len > 0)
+        fprintf(cli->is_json ? stderr : stdout, "drained; now empty or without a working instance: %s\n",
+                buf_cstr(&d.emptied));
+    else
+        print_success(cli, "safe to stop");
+    disruption_fini(&d);
+    return status;
+}
+
+static int drain_when_spared(struct cli *cli, struct drain_request *request)
+{
+    struct disruption d;
+    int status = await_services(cli, request, &d);
+    if (status == CLI_OK)
+        status = change_drain(cli, request, d.emptied.len == 0);
+    disruption_fini(&d);
+    return status == CLI_OK ? report_remainder(cli, request) : status;
+}
+
+static int release_and_await(struct cli *cli, struct drain_request *request)
+{
+    struct disruption d;
+    int status = change_drain(cli, request, true);
+    if (status != CLI_OK)
+        return status;
+    status = await_services(cli, request, &d);
+    if (status == CLI_OK)
+        print_success(cli, d.n_undrained > 0 ? "back in service" : "still out of service, because of another drain");
+    disruption_fini(&d);
+    return status;
 }
 
 int cli_cmd_drain(struct cli *cli, struct args *a)
 {
-    struct drain_request request = {.host = NULL};
-    struct reply r;
+    struct drain_request request = {.max_wait_ms = MAX_WAIT_DEFAULT_MS};
     int status = parse_options(cli, a, &request);
+    if (status == CLI_OK && request.host == NULL)
+        status = instance_find(cli, a->operands, a->n_operands, &request.instance);
     if (status != CLI_OK)
         return status;
-    if (request.is_self)
-        status = drain_self(cli, &request, &r);
-    else if (request.host != NULL)
-        status = drain_host(cli, &request, &r);
-    else
-        status = drain_instance(cli, a, request.is_off, &r);
+    if (!request.should_wait || request.is_forced) {
+        status = change_drain(cli, &request, true);
+        if (status == CLI_OK && request.is_forced)
+            print_success(cli, "safe to stop");
+        return status;
+    }
+    status = find_targets(cli, &request);
     if (status != CLI_OK)
         return status;
-    uint64_t safe_ms = clock_mono_ms() + (uint64_t)MAX(r.number, 0) * 1000;
-    print_result(cli, &request, r.number);
-    reply_fini(&r);
-    if (!request.should_wait)
-        return CLI_OK;
-    while (clock_mono_ms() < safe_ms)
-        (void)poll(NULL, 0, clock_left_ms(safe_ms));
-    if (!cli->is_json)
-        printf("safe to stop\n");
-    return CLI_OK;
+    return request.is_off ? release_and_await(cli, &request) : drain_when_spared(cli, &request);
 }

@@ -11,7 +11,7 @@ int cli_cmd_register(struct cli *cli, struct args *a);
 int cli_cmd_renew(struct cli *cli, struct args *a);
 /* Removes an instance. Succeeds even if it was not registered. */
 int cli_cmd_deregister(struct cli *cli, struct args *a);
-/* Starts or ends the drain of an instance or a host. With --wait, sleeps until cached DNS responses have expired. */
+/* Starts or ends the drain of an instance or a host. With --wait, protects the affected services. */
 int cli_cmd_drain(struct cli *cli, struct args *a);
 /* Sets or resets the override of an instance's weight or priority, or of a service's answer mode. */
 int cli_cmd_set(struct cli *cli, struct args *a);

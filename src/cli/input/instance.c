@@ -270,6 +270,16 @@ int instance_find(struct cli *cli, char *const *operands, int n, struct instance
     return status;
 }
 
+int instance_resolve_id(struct cli *cli, struct instance_operand *instance)
+{
+    struct instance_operand found = {.has_id = false};
+    struct instance_query s = {.id = instance->id, .match = &found};
+    int status = search_unique(cli, &s, instance->service, s.id);
+    if (status == CLI_OK && found.has_id)
+        strcpy(instance->id, found.id);
+    return status;
+}
+
 int instance_request(struct cli *cli, struct instance_operand *instance, const char *const *argv, size_t n,
                      enum reply_type type, struct reply *out)
 {

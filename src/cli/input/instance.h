@@ -29,6 +29,9 @@ int instance_search(struct cli *cli, char *const *operands, int n, struct instan
 int instance_fail_missing(struct cli *cli, const struct instance_operand *instance);
 /* Like instance_search, but fails unless an instance matches. */
 int instance_find(struct cli *cli, char *const *operands, int n, struct instance_operand *out);
+/* Replaces instance->id, which may be a stated ID or have another spelling, with the ID that listings show. Keeps one
+ * that no instance has. */
+int instance_resolve_id(struct cli *cli, struct instance_operand *instance);
 /* Like cli_request, for `argv` that points to instance->id. If that is no exact ID but one that a single instance has
  * stated, replaces it and repeats the request. An exact ID thus needs no listing of the service. */
 int instance_request(struct cli *cli, struct instance_operand *instance, const char *const *argv, size_t n,

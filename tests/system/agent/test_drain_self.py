@@ -81,6 +81,15 @@ def test_who_may_start_and_end_it(site):
     assert site.cli(SERVER, "admin", "drain", "--host", f"app@{A}", "--off", "--json").stdout == '{"removed":true}\n'
 
 
+def test_waiting_needs_no_further_rights(site):
+    site.cli(A, "app", "register", "web", A, 1, "--ttl", 0)
+    site.cli(B, "app", "register", "web", B, 2, "--ttl", 0, "--check", "ttl 1h")
+    words = ("drain", "--self", "--wait", "--max-wait", 0)
+    assert "nothing was drained" in site.cli(A, "app", *words, check=False).stderr
+    assert "NOPERM" in site.cli(A, "reader", *words, check=False).stderr
+    assert "back in service" in site.cli(A, "app", *words, "--off").stdout
+
+
 def on_machine(directory, digit):
     """Returns a wrapper command under which the machine ID consists of this digit, or is empty."""
     path = directory / f"machine-{digit}"

@@ -72,12 +72,12 @@ def test_drain_removes_from_dns_and_off_restores(server):
     s.cli("register", "web", "10.0.0.1", "80")
     assert s.query_records("web.service.local", "A") == ["10.0.0.1"]
     done = s.cli("drain", "--wait", "web", "10-0-0-1-80")
-    assert done.stdout.splitlines() == ["draining, safe to stop in 5s", "safe to stop"]
+    assert done.stdout.splitlines() == ["draining, cached responses expire in 5s",
+                                        "drained; now empty or without a working instance: web"]
     assert s.query_records("web.service.local", "A") == []
     s.cli("drain", "--off", "web", "10-0-0-1-80")
     assert s.query_records("web.service.local", "A") == ["10.0.0.1"]
     assert "safe_s" in json.loads(s.cli("drain", "web", "10-0-0-1-80", "--json").stdout)
-    assert s.cli("drain", "--off", "--wait", "web", "a", check=False).returncode == USAGE
 
 
 def test_pick_prints_an_address_and_nothing_else(server):

@@ -19,7 +19,8 @@ TAB, START_OF_LINE = "\t", "\x01"
 
 # The text in brackets is what the shell must add. Empty brackets mean that it must add nothing.
 LINES = [
-    "dereg[ister]", "help sil[ence]", "--js[on]", "drain --wa[it]", "run --drain[-wait]",
+    "dereg[ister]", "help sil[ence]", "--js[on]", "drain --wa[it]", "drain --except we[b]",
+    "run --drain[-wait]",
     "run --auth[]", "ls we[b]", "drain web [blue]", "drain --wait web [blue]", "deregister --hold 1m web [blue]",
     "report web blue cr[itical]", "renew web blue []", "register web bl[]", "run --service we[b]", "explain we[b]",
     "export api we[b]", "export -f ng[inx]", "set --answer ba[lanced]", "import sample[.json]", "config di[ff]",

@@ -148,6 +148,7 @@ def test_application_hosts(terminal, guide):
     terminal.start("nc -lk 127.0.0.1 5432 & rollcall agent")
     serves(terminal, "db", "10.0.0.53")
     terminal.run("rollcall register web 10.0.0.53 80 --id id")  # for the placeholder ID
+    terminal.run("ln -s /bin/true /usr/local/bin/docker")
     guide.finish()
 
 
@@ -365,7 +366,7 @@ def test_registering_services(terminal, guide):
         terminal.stop()
         serves(terminal, "web", "")
     terminal.run("rollcall register web 10.0.0.5 8080 --ttl 0")
-    guide.run("rollcall deregister web")
+    guide.run("rollcall drain web")
     serves(terminal, "web", "")
     terminal.start(guide.take("while"))
     serves(terminal, "user_service", "10.0.0.5")

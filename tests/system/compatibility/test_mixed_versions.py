@@ -273,6 +273,29 @@ def test_stated_id_becomes_a_name_with_the_last_upgrade(mixed, start_agent, prog
     wait_until(lambda: all(s.query_records(s.name("m1", "db"), "A") == [STEADY] for s in nodes))
 
 
+@pytest.mark.parametrize("release", ["old", "new"])
+def test_drain_relies_on_the_grade_until_the_last_upgrade(mixed, start_agent, programs, tmp_path, release):
+    def release_self():
+        with CliProcess(mixed[release], "drain", "--self", "--off", "--wait", programs=programs["new"]) as drain:
+            assert drain.end() == 0
+            return drain.stderr()
+
+    check = {"tcp": f"127.0.0.1:{mixed['new'].registry_port}"}
+    (tmp_path / "services.d").mkdir(mode=0o755)
+    (tmp_path / "services.d/db.json").write_text(
+        json.dumps({"service": {"name": "db", "address": STEADY, "port": 80, "check": check}}))
+    agent = start_agent(mixed[release])
+    wait_served(mixed.values(), "db", STEADY)
+    assert "relying on the grade of db" in release_self()
+    mixed["old"].call("REGISTER", "web", STEADY, 80, "ID", "a", "CHECK", "ttl 1h")
+    mixed["new"].call("REPORT", "web", "a", "PASSING", "PASSED", 1)
+    mixed["old"].call("DEREGISTER", "web", "a")
+    mixed["old"].use_programs(programs["new"])
+    mixed["old"].restart()
+    wait_until(lambda: any(pairs(row).get("probed") for s in mixed.values() for row in s.call("LIST", "db")))
+    assert "BADARG" not in agent.log()
+
+
 def test_nodes_agree_on_503_and_429_before_and_after_the_last_upgrade(mixed, start_agent, programs, server, tmp_path):
     nodes = [mixed["old"], mixed["new"]]
 
