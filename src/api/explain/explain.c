@@ -89,6 +89,8 @@ static const char *describe_health(const struct explanation *x, const struct ins
                  duration_format(CRASH_LOOP_GAP_US / 1000, gap));
         return buffer;
     }
+    if (i->verdict.state == STATE_PASSING && instance_n_check_specs(i) == 0)
+        return "nothing checks it";
     /* If another node runs the checks, only the alert has their output. */
     bool has_results = instance_is_overdue(i) || instance_n_checks(i) > 0;
     if (!has_results)

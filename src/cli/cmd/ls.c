@@ -15,6 +15,8 @@
 #include "model/registry/served.h"
 #include "model/spec/spec.h"
 
+#define UNCHECKED_IDS_MAX 5
+
 enum { KEY_CHECKS = 1, KEY_HOST, KEY_OVERRIDES };
 
 const struct arg_row ls_options[] = {
@@ -307,6 +309,24 @@ static void write_checks(const struct reply *instances, bool has_all_checks, str
     screen_table_end(&t, out);
 }
 
+/* Names the instances that have no check, not even that of their port. */
+static void write_unchecked(const struct reply *instances, struct buf *out)
+{
+    struct buf ids = {0};
+    size_t n = 0;
+    for (size_t i = 0; i < instances->n; i++) {
+        if (reply_field_list(&instances->items[i], "checks")->n > 0 || ++n > UNCHECKED_IDS_MAX)
+            continue;
+        separate(&ids, ", ");
+        screen_text(&ids, reply_field_text(&instances->items[i], "id", "?"));
+    }
+    if (n > UNCHECKED_IDS_MAX)
+        buf_printf(&ids, " and %zu more", n - UNCHECKED_IDS_MAX);
+    if (n > 0)
+        buf_printf(out, "\nnothing checks %s\n", buf_cstr(&ids));
+    buf_fini(&ids);
+}
+
 /* Returns true if any instance of the list has a string in this field. */
 static bool has_field(const struct reply *list, const char *name)
 {
@@ -421,6 +441,7 @@ static void write_instances(const struct cli *cli, const struct ls_request *requ
     screen_table_end(&t, out);
     write_answer_override(cli, service, out);
     write_checks(list, request->has_all_checks, out);
+    write_unchecked(list, out);
     write_regions(&regions, out);
     reply_fini(&regions);
 }

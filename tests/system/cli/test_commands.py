@@ -135,7 +135,8 @@ def test_ls_of_thousands(server):
             pipe.execute_command("REGISTER", "many", f"10.1.{i // 250}.{i % 250 + 1}", 80, "META", "k", "v" * 200)
         pipe.execute()
     assert len(json.loads(s.cli("ls", "many", "--json").stdout)) == 3000
-    assert len(s.cli("ls", "many").stdout.splitlines()) == 3001
+    table, unchecked = s.cli("ls", "many").stdout.split("\n\n")
+    assert len(table.splitlines()) == 3001 and unchecked.endswith(" and 2995 more\n")
 
 
 def test_status(server):

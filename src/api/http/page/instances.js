@@ -88,6 +88,7 @@ function check_line(c, i) {
 // The checks do not show a missed renewal, or the results of another node.
 function cause_lines(i) {
   if (i.finding) return [h("p", {"data-state": i.state === "critical" ? "critical" : "warning"}, h("span", {class: "output"}, `${i.grade.replace("_", " ")}: ${i.finding_text}`))]
+  if (i.checks.length === 0 && !i.cause) return [h("p", {"data-state": "none"}, h("span", {class: "output"}, "nothing checks this instance"))]
   const is_explained = i.checks.some((c) => c.status === "critical" && !c.tag)
   return i.cause && !is_explained ? [h("p", {"data-state": "critical"}, h("span", {class: "output"}, i.cause))] : []
 }

@@ -90,6 +90,14 @@ def test_page_and_status_agree_on_a_silent_instance_that_is_served(page):
         assert "services   1: 1 healthy\n" in page.cli("status").stdout
 
 
+def test_page_says_when_nothing_checks_an_instance(page):
+    b = page.page
+    page.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
+    page.call("REGISTER", "web", "10.0.0.6", 80, "ID", "b", "CHECK", "ttl 1h initial=passing")
+    b.open(f"http://{page.http}/#/web")
+    b.wait(lambda: b.texts(".checks") == ["nothing checks this instance", "ttl passing"])
+
+
 def test_down_services_are_not_called_degraded(page):
     b = page.page
     for line in ("web 10.0.0.5 80 ID a", "web 10.0.0.6 80 ID b", "mail 10.0.0.7 25 TTL 1s"):

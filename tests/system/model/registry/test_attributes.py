@@ -104,7 +104,8 @@ def test_source_is_shown_and_changes_nothing_else(server):
     rows = s.cli("ls", "--checks", "web").stdout.splitlines()
     column = rows[0].index("SOURCE")
     assert {row[0]: row[column:] for row in rows[1:4]} == {"f": "file web.json", "c": "container new", "n": ""}
-    assert rows[-1].split() == ["c", "passing", "ttl", "1h", "fine"]
+    assert rows[-3].split() == ["c", "passing", "ttl", "1h", "fine"]
+    assert rows[-1] == "nothing checks f, n"
     explained = s.cli("explain", "web").stdout
     assert all(f"  {who} is served" in explained for who in ("f (file web.json)", "c (container new)", "n"))
     s.call(*checked, "x" * 200)

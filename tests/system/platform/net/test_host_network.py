@@ -151,7 +151,7 @@ def test_a_bridge_beside_an_idle_uplink_is_reported(host, start):
 
 def test_a_service_file_keeps_its_drain_and_overrides(host, start):
     def listed():
-        [row] = s.cli("ls", "db").stdout.splitlines()[1:]
+        [row] = s.cli("ls", "db").stdout.split("\n\n")[0].splitlines()[1:]
         return row.split()[:4]
 
     host.ip(*DHCP)

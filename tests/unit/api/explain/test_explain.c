@@ -103,7 +103,7 @@ static void rows_say_whether_an_instance_is_served_and_why(void **state)
     notify_advance(&f, 2000);
     explain("web");
     expect("\"id\":\"a\",\"state\":\"passing\",\"served\":true,\"reason\":\"passing\"");
-    expect("\"a is served, passing for at least 5s\"");
+    expect("\"a is served, passing for at least 5s: nothing checks it\"");
     expect("standby, because another instance has a lower priority value\"");
     expect("\"drained is excluded, draining for at least 5s\"");
     expect("\"state\":\"critical\",\"served\":false,\"reason\":\"critical\"");
