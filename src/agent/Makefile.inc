@@ -22,6 +22,8 @@ libagent_io_a_SOURCES = \
 	src/agent/io/leases.h \
 	src/agent/io/options.c \
 	src/agent/io/options.h \
+	src/agent/io/port_memory.c \
+	src/agent/io/port_memory.h \
 	src/agent/io/preview.c \
 	src/agent/io/preview.h \
 	src/agent/io/trust.c \

@@ -9,6 +9,7 @@
 
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/text/number.h"
 #include "client/cmdline/screen.h"
 #include "platform/sys/sd_notify.h"
 
@@ -32,28 +33,55 @@ static void set_unit_status(const char *state, const char *detail)
 
 /* ── callbacks ── */
 
+/* Judges a ready instance without checks by its port, and starts over at a new address. */
+static void update_port_check(struct keepalive *k)
+{
+    const struct registration *r = k->registration;
+    bool has_checks = r->is_unready || registration_value(r, ATTRIBUTE_CHECK) != NULL;
+    if (has_checks || strcmp(k->port_address, r->address) == 0)
+        return;
+    CSTR_COPY(k->port_address, r->address);
+    uint16_t port = (uint16_t)number_or(r->port, UINT16_MAX, 0);
+    bool applies = port_check_init(&k->port, r->address, port, r->is_udp, registration_meta(r, PORT_CHECK_KEY));
+    k->lease.port = applies ? &k->port : NULL;
+}
+
+static int update_own_address(struct keepalive *k, struct err *e)
+{
+    const struct own_address before = *k->own_address;
+    int rc = own_address_update(k->own_address, &k->client.client, k->was_registered, e);
+    k->lease.has_new_spec |= strcmp(before.text, k->own_address->text) != 0;
+    return rc;
+}
+
 static int prepare(struct lease_client *c, bool is_renewal, struct err *e)
 {
     struct keepalive *k = keepalive_of(c);
     bool is_stopping = k->lease.goal > LEASE_SERVED;
     if (k->registration->is_unready && !is_stopping)
         k->lease.goal = client_may_use(&c->client, FEATURE_UNREADY) ? LEASE_SERVED : LEASE_KEPT;
-    if (k->own_address == NULL || k->lease.goal != LEASE_SERVED)
+    if (k->lease.goal != LEASE_SERVED)
         return 0;
-    const struct own_address before = *k->own_address;
-    int rc = own_address_update(k->own_address, &c->client, k->was_registered, e);
-    k->lease.has_new_spec |= strcmp(before.text, k->own_address->text) != 0;
+    int rc = k->own_address != NULL ? update_own_address(k, e) : 0;
+    update_port_check(k);
     return rc;
 }
 
 static void encode_register(struct lease_client *c, struct lease *l, struct buf *requests)
 {
-    const struct keepalive *k = keepalive_of(c);
-    const char *argv[REGISTRATION_ARGC_MAX + 2];
+    struct keepalive *k = keepalive_of(c);
+    const char *argv[REGISTRATION_ARGC_MAX + 4];
     size_t argc = registration_argv(k->registration, l->holder, argv);
     if (k->stated_id != NULL && client_may_use(&c->client, FEATURE_STATED_ID)) {
         argv[argc++] = attribute_table[ATTRIBUTE_STATED_ID].keyword;
         argv[argc++] = k->stated_id;
+    }
+    bool has_port_check = port_check_text(l->port) != NULL;
+    k->is_amendment = k->was_registered && k->reason[0] == '\0' && has_port_check != k->has_port_check;
+    k->has_port_check = has_port_check;
+    if (has_port_check) {
+        argv[argc++] = attribute_table[ATTRIBUTE_CHECK].keyword;
+        argv[argc++] = port_check_text(l->port);
     }
     client_encode(requests, argv, argc);
 }
@@ -63,6 +91,8 @@ static void on_registered(struct keepalive *k, const struct reply *reply)
     if (k->id[0] != '\0' && strcmp(k->id, k->lease.id) != 0) { /* The ID is derived from a new address. */
         strcpy(k->replaced.id, k->id);
         k->replaced.may_be_on_server = true;
+    } else if (k->is_amendment) {
+        return;
     }
     strcpy(k->id, k->lease.id);
     k->reason[0] = '\0';
@@ -96,10 +126,18 @@ static void on_outcome(struct lease_client *c, struct lease *l, enum lease_outco
         CSTR_COPY(k->error_reply, reply->text);
 }
 
+static void on_port(struct lease_client *c, struct lease *l, enum port_event event)
+{
+    if (event == PORT_UNCHECKED)
+        cli_fail(CLI_OK, "warning: the port is not checked: %s", l->port->note);
+    else if (event == PORT_CHANGED)
+        cli_fail(CLI_OK, "the port check is %s: %s", check_status_name(l->port->state.status), l->port->note);
+}
+
 void keepalive_init(struct keepalive *k, struct cli *cli, const struct registration *r, FILE *messages)
 {
     static const struct lease_callbacks callbacks = {
-        .prepare = prepare, .encode_register = encode_register, .on_outcome = on_outcome};
+        .prepare = prepare, .encode_register = encode_register, .on_outcome = on_outcome, .on_port = on_port};
     *k = (struct keepalive){
         .cli = cli,
         .registration = r,

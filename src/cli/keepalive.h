@@ -21,9 +21,13 @@ struct keepalive {
     FILE *messages; /* stream for the "registered ..." messages */
     struct lease_client client;
     struct lease lease;
-    struct lease replaced;          /* the instance's previous ID, until that is deregistered */
-    char id[INSTANCE_ID_MAX + 1];   /* the one that was last registered, or "" */
-    bool was_registered;            /* An unready registration does not count. */
+    struct port_check port;              /* that of `lease` */
+    char port_address[ADDRESS_TEXT_MAX]; /* for which `port` was prepared, or "" */
+    struct lease replaced;               /* the instance's previous ID, until that is deregistered */
+    char id[INSTANCE_ID_MAX + 1];        /* the one that was last registered, or "" */
+    bool was_registered;                 /* An unready registration does not count. */
+    bool has_port_check;                 /* in the latest REGISTER */
+    bool is_amendment;              /* That REGISTER only adds or drops the port check, which deserves no message. */
     uint64_t safe_ms;               /* clock_mono_ms at which cached DNS responses have expired after a drain, or 0 */
     char error_reply[ERR_TEXT_MAX]; /* of the latest attempt, or "" */
     char reason[ERR_TEXT_MAX];      /* the failure that was last printed, or "" after a registration */

@@ -8,6 +8,7 @@
 #include "base/text/number.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
+#include "client/port_check.h"
 #include "model/spec/spec.h"
 
 const char *registration_ttl(const char *text)
@@ -48,6 +49,9 @@ int registration_option(const struct cli *cli, struct registration *r, const str
         *equals = '\0';
         r->options[r->n_options++] = equals + 1;
     }
+    struct err e;
+    if (port_check_verify_option(registration_meta(r, PORT_CHECK_KEY), &e) != 0)
+        return cli_usage(cli, "%s", e.text);
     return CLI_OK;
 }
 
@@ -71,6 +75,14 @@ const char *registration_value(const struct registration *r, enum attribute_id i
     for (size_t i = 0; i < r->n_options; i++)
         if (is_keyword_at(r, i, id))
             return r->options[i + 1];
+    return NULL;
+}
+
+const char *registration_meta(const struct registration *r, const char *key)
+{
+    for (size_t i = 0; i < r->n_options; i++)
+        if (is_keyword_at(r, i, ATTRIBUTE_META) && strcmp(r->options[i + 1], key) == 0)
+            return r->options[i + 2];
     return NULL;
 }
 

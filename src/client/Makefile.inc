@@ -23,6 +23,8 @@ libclient_a_SOURCES = \
 	src/client/own_address.h \
 	src/client/own_server.c \
 	src/client/own_server.h \
+	src/client/port_check.c \
+	src/client/port_check.h \
 	src/client/reply.c \
 	src/client/reply.h \
 	src/client/server_info.c \

@@ -51,6 +51,8 @@ enum lease_outcome {
     OUTCOME_MALFORMED,
 };
 
+struct port_check;
+
 /* Start with zeros. */
 struct lease {
     struct list link;             /* in lease_client.leases */
@@ -62,6 +64,7 @@ struct lease {
     enum lease_goal goal;
     uint32_t renew_timeout_s;           /* the RENEW_TIMEOUT of its REGISTER, or 0 */
     bool has_new_spec, has_new_reports; /* cleared when they are sent */
+    struct port_check *port;            /* borrowed; NULL unless the instance is judged by its port */
 
     /* What is known of the server. A client that has listed its predecessor's instances sets the first three. */
     bool may_be_on_server;

@@ -22,6 +22,48 @@ struct lease_round {
     struct err trouble; /* an error that concerns the server or the token rather than one instance */
 };
 
+/* ── ports ── */
+
+static bool is_judged_by_port(const struct lease *l)
+{
+    return l->port != NULL && l->goal == LEASE_SERVED;
+}
+
+/* Runs the probes that are due. Returns whether the status of a port has changed. */
+static bool probe_ports(struct lease_client *c)
+{
+    struct port_scan scan = {.is_read = false};
+    uint64_t now_ms = clock_mono_ms();
+    bool has_changed = false;
+    c->probe_ms = UINT64_MAX;
+    LIST_FOR_EACH (struct lease, l, &c->leases, link) {
+        if (!c->may_check_ports || !is_judged_by_port(l))
+            continue;
+        enum check_status before = l->port->state.status;
+        enum port_event event = l->port->due_ms <= now_ms ? port_check_probe(l->port, &scan, now_ms) : PORT_UNCHANGED;
+        if (event != PORT_UNCHANGED)
+            c->callbacks->on_port(c, l, event);
+        l->has_new_reports |= l->port->state.status != before;
+        has_changed |= l->port->state.status != before;
+        c->probe_ms = clock_earlier(c->probe_ms, l->port->due_ms);
+    }
+    port_scan_fini(&scan);
+    return has_changed;
+}
+
+/* Gives each port a current result, and decides whether its check is registered. */
+static void plan_ports(struct lease_client *c)
+{
+    bool has_ports = false;
+    LIST_FOR_EACH (const struct lease, l, &c->leases, link)
+        has_ports |= is_judged_by_port(l);
+    c->may_check_ports = has_ports && client_may_use(&c->client, FEATURE_PORT_CHECK);
+    (void)probe_ports(c);
+    LIST_FOR_EACH (struct lease, l, &c->leases, link)
+        if (is_judged_by_port(l))
+            port_check_plan(l, c->may_check_ports, clock_mono_ms());
+}
+
 /* ── one round ── */
 
 /* Appends the commands of a planned request, and returns their number. */
@@ -41,6 +83,8 @@ static size_t encode(struct lease_client *c, struct lease *l, enum lease_request
         return 1;
     }
     if (request == SEND_FAILURES || request == SEND_REPORTS) {
+        if (l->port != NULL)
+            return port_check_encode_report(l, request == SEND_FAILURES, out);
         if (c->callbacks->encode_reports == NULL)
             return 0;
         return c->callbacks->encode_reports(c, l, request == SEND_FAILURES, out);
@@ -124,8 +168,10 @@ static int run_pass(struct lease_round *r, bool is_wanted, bool is_renewal, stru
 static int run_round(struct lease_round *r, bool is_renewal, struct err *e)
 {
     int rc = r->parent->callbacks->prepare(r->parent, is_renewal, e);
-    if (rc == 0)
+    if (rc == 0) {
+        plan_ports(r->parent);
         rc = run_pass(r, true, is_renewal, e);
+    }
     if (rc == 0) /* This registers what the server has turned out to lack. */
         rc = run_pass(r, true, false, e);
     if (rc == 0) /* A replacement comes before the removal, so that the service is never empty. */
@@ -145,6 +191,7 @@ void lease_client_init(struct lease_client *c, const struct lease_callbacks *cal
                                .timeout_ms = options->timeout_ms,
                                .used_index = SIZE_MAX,
                                .backoff = backoff_new(),
+                               .probe_ms = UINT64_MAX,
                                .renew_ms = UINT64_MAX};
     machine_identify(c->machine);
     list_init(&c->leases);
@@ -255,6 +302,8 @@ static const char *served_holder(const struct lease_client *c)
 
 int lease_client_tend(struct lease_client *c, struct err *e)
 {
+    if (clock_mono_ms() >= c->probe_ms && probe_ports(c) && c->client.fd >= 0)
+        c->due_ms = 0;
     if (c->is_leaving && c->client.fd >= 0 && clock_mono_ms() >= c->due_ms)
         client_failover(&c->client);
     if (c->client.fd < 0 || clock_mono_ms() < c->heartbeat_ms)
@@ -283,7 +332,8 @@ int lease_client_tend(struct lease_client *c, struct err *e)
 
 uint64_t lease_client_next_ms(const struct lease_client *c)
 {
-    return c->client.fd >= 0 ? clock_earlier(c->due_ms, c->heartbeat_ms) : c->due_ms;
+    uint64_t next_ms = clock_earlier(c->due_ms, c->probe_ms);
+    return c->client.fd >= 0 ? clock_earlier(next_ms, c->heartbeat_ms) : next_ms;
 }
 
 void lease_client_back_off(struct lease_client *c)

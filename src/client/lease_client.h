@@ -18,6 +18,7 @@
 #include "base/io/backoff.h"
 #include "client/lease.h"
 #include "client/machine.h"
+#include "client/port_check.h"
 #include "client/settings.h"
 
 #define LEASE_REPORTS_MAX     UINT8_MAX /* for one instance */
@@ -31,10 +32,12 @@ struct lease_callbacks {
     int (*prepare)(struct lease_client *c, bool is_renewal, struct err *e);
     /* Appends REGISTER, with l->holder. */
     void (*encode_register)(struct lease_client *c, struct lease *l, struct buf *requests);
-    /* Appends the REPORT requests, and returns their number. NULL if the client runs no checks. */
+    /* Appends the REPORT requests, and returns their number. NULL if the client runs no checks but l->port. */
     size_t (*encode_reports)(struct lease_client *c, struct lease *l, bool only_failures, struct buf *requests);
     /* Called for each reply. May change goals, but not the list of leases. */
     void (*on_outcome)(struct lease_client *c, struct lease *l, enum lease_outcome outcome, const struct reply *reply);
+    /* Called when a probe of l->port has news. */
+    void (*on_port)(struct lease_client *c, struct lease *l, enum port_event event);
 };
 
 /* It must not move after lease_client_init. Close `client` at the end. */
@@ -48,14 +51,16 @@ struct lease_client {
     struct backoff backoff;
     uint64_t due_ms;       /* clock_mono_ms of the next renewal or, without a connection, of the next attempt */
     uint64_t heartbeat_ms; /* clock_mono_ms of the next HEARTBEAT, or UINT64_MAX until the next sync */
+    uint64_t probe_ms;     /* clock_mono_ms of the next probe of a port, or UINT64_MAX */
     uint64_t renew_ms; /* the interval that the shortest lease needs; UINT64_MAX at first, and the user may lower it */
-    uint32_t timeout_ms; /* the basis of options.timeout_ms; the user may lower it */
-    size_t n_unanswered; /* servers that have failed to reply since the latest prompt renewal */
-    size_t used_index;   /* the server of the latest successful renewal, or SIZE_MAX */
-    bool has_chosen;     /* client_choose_server has run since then. */
-    bool is_leaving;     /* The server is unavailable, and gets only heartbeats until the next attempt. */
-    bool has_refusal;    /* The server has refused a request since the latest renewal began. */
-    bool is_outage;      /* It has replied with LEASE_OUTAGE since then. */
+    uint32_t timeout_ms;  /* the basis of options.timeout_ms; the user may lower it */
+    size_t n_unanswered;  /* servers that have failed to reply since the latest prompt renewal */
+    size_t used_index;    /* the server of the latest successful renewal, or SIZE_MAX */
+    bool has_chosen;      /* client_choose_server has run since then. */
+    bool is_leaving;      /* The server is unavailable, and gets only heartbeats until the next attempt. */
+    bool has_refusal;     /* The server has refused a request since the latest renewal began. */
+    bool may_check_ports; /* The server of the latest round has FEATURE_PORT_CHECK. */
+    bool is_outage;       /* It has replied with LEASE_OUTAGE since then. */
 };
 
 /* Borrows `callbacks` and `settings`, and copies `options`. Does not connect. */
@@ -69,9 +74,10 @@ int lease_client_open(struct lease_client *c, struct err *e) MUST_CHECK;
  * single instances. After an error, the connection stays open only if the server is merely unavailable. */
 int lease_client_sync(struct lease_client *c, struct err *e) MUST_CHECK;
 /* Sends a HEARTBEAT if one is due, by whose absence the server notices a dead host early, and leaves an unavailable
- * server when the next attempt is due. After an error, the connection is closed and that attempt is due at once. */
+ * server when the next attempt is due. After an error, the connection is closed and that attempt is due at once.
+ * Also probes the ports, and makes a renewal due if one has changed. */
 int lease_client_tend(struct lease_client *c, struct err *e) MUST_CHECK;
-/* Returns the clock_mono_ms of the next heartbeat, renewal or attempt. */
+/* Returns the clock_mono_ms of the next heartbeat, probe, renewal or attempt. */
 uint64_t lease_client_next_ms(const struct lease_client *c);
 /* Sets c->due_ms for the next attempt after a failure, early enough to save the leases. */
 void lease_client_back_off(struct lease_client *c);

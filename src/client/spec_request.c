@@ -3,7 +3,8 @@
 #include "client/client.h"
 #include "model/spec/attribute.h"
 
-#define FIXED_ARGS 12 /* REGISTER service address port ID id TTL duration HOLDER name NODE "" */
+/* REGISTER service address port ID id TTL duration HOLDER name NODE "". The agent has a port check instead of TTL. */
+#define FIXED_ARGS 12
 
 struct spec_request {
     const char *items[REQUEST_ARGS_MAX];

@@ -206,6 +206,7 @@ static int serve(struct agent *a)
                                      .settings = &a->cli.settings,
                                      .client_options = &a->cli.client,
                                      .address = a->options.address,
+                                     .state_path = getenv("STATE_DIRECTORY"),
                                      .on_facts = on_facts,
                                      .arg = a};
     struct err e;

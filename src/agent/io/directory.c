@@ -18,6 +18,7 @@
 #include "base/log.h"
 #include "base/map.h"
 #include "base/xalloc.h"
+#include "client/port_check.h"
 #include "control/servicefile/merge.h"
 
 #define COPIES_NAME "valid-services"
@@ -170,6 +171,15 @@ static int verify_commands(const struct directory *d, const char *dir, const str
     return 0;
 }
 
+static int verify_port_options(const char *name, const struct service_file *content, struct err *e)
+{
+    struct err cause;
+    for (size_t i = 0; i < content->n; i++)
+        if (port_check_verify_option(spec_meta(content->items[i].spec, PORT_CHECK_KEY), &cause) != 0)
+            return err_set(e, ERR_BADARG, "%.64s: %s", name, cause.text);
+    return 0;
+}
+
 static void log_warnings(struct buf *warnings)
 {
     char *rest = NULL;
@@ -224,6 +234,8 @@ static int load(struct directory *d, struct agent_file *file, const char *dir, c
     int rc = service_file_parse(f->text, f->len, &o, &content, &warnings, e);
     if (rc == ERR_NOMEM) /* from jansson; the file must not count as invalid */
         exit_out_of_memory();
+    if (rc == 0)
+        rc = verify_port_options(f->name, &content, e);
     bool is_parsed = rc == 0;
     if (is_parsed)
         rc = verify_commands(d, dir, f, &content, e);

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "agent/io/port_memory.h"
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/minmax.h"
@@ -31,6 +32,7 @@ struct withholding {   /* See withhold_from_older_server. */
 struct agent_lease {
     struct map_node node; /* The hash is manifest_key. */
     struct lease lease;
+    struct port_check port_check; /* that of `lease` */
     char service[SERVICE_NAME_MAX + 1];
     const struct manifest_item *item;   /* NULL if the instance is to be deregistered */
     struct instance_spec *spec;         /* counted; what this agent has last wanted, or NULL */
@@ -231,23 +233,53 @@ static void on_outcome(struct lease_client *c, struct lease *lease, enum lease_o
     }
 }
 
+static void on_port(struct lease_client *c, struct lease *lease, enum port_event event)
+{
+    const struct leases *l = CONTAINER_OF(c, struct leases, client);
+    const struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
+    if (event == PORT_UNCHECKED) {
+        log_event(LOG_LEVEL_WARN, "port_unchecked", "service", a->service, "id", lease->id, "reason",
+                  a->port_check.note, "impact", "a closed port does not take the instance out of DNS", NULL);
+        return;
+    }
+    if (event == PORT_LEARNED)
+        port_memory_save(l->state_path, a->node.hash, a->spec, a->port_check.listener);
+    enum check_status status = a->port_check.state.status;
+    log_event(status == CHECK_PASSING ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "check", "service", a->service, "id",
+              lease->id, "check", "port", "status", check_status_name(status), "output", a->port_check.note, NULL);
+}
+
 /* ── requests ── */
 
-static void omit_stated_id(struct spec_input *in, const void *unused)
+/* How a REGISTER differs from the manifest. */
+struct register_edit {
+    bool omits_stated_id;
+    const char *port_check; /* or NULL */
+};
+
+static void edit_register(struct spec_input *in, const void *arg)
 {
-    in->stated_id = NULL;
+    const struct register_edit *edit = arg;
+    if (edit->omits_stated_id)
+        in->stated_id = NULL;
+    if (edit->port_check != NULL) {
+        in->checks = &edit->port_check;
+        in->n_checks = 1;
+    }
 }
 
 static void encode_register(struct lease_client *c, struct lease *lease, struct buf *requests)
 {
     struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
-    struct instance_spec *older = NULL;
+    struct instance_spec *edited = NULL;
     a->owes_stated_id =
         attribute_count(a->spec, ATTRIBUTE_STATED_ID) > 0 && !client_may_use(&c->client, FEATURE_STATED_ID);
-    if (a->owes_stated_id)
-        must(spec_edit(a->spec, omit_stated_id, NULL, &older, NULL) == 0);
-    spec_request_encode(requests, a->service, older != NULL ? older : a->spec, NULL, lease->holder, false);
-    spec_unref(older);
+    const struct register_edit edit = {.omits_stated_id = a->owes_stated_id,
+                                       .port_check = port_check_text(lease->port)};
+    if (edit.omits_stated_id || edit.port_check != NULL)
+        must(spec_edit(a->spec, edit_register, &edit, &edited, NULL) == 0);
+    spec_request_encode(requests, a->service, edited != NULL ? edited : a->spec, NULL, lease->holder, false);
+    spec_unref(edited);
 }
 
 /* Returns whether to omit a report because a server of 1.2 cannot take the 429 of a tag check. That server takes the
@@ -312,8 +344,19 @@ static uint64_t hash_reports(const struct manifest_item *item)
     return hash;
 }
 
+/* Judges a new definition by its port, unless it has a check. Every container has one. */
+static void start_port_check(const struct leases *l, struct agent_lease *a)
+{
+    char address[ADDRESS_TEXT_MAX];
+    const struct instance_spec *d = a->spec;
+    bool applies = port_check_init(&a->port_check, spec_address(d, address), d->port, !spec_may_accept_tcp(d),
+                                   spec_meta(d, PORT_CHECK_KEY));
+    a->port_check.listener = port_memory_load(l->state_path, a->node.hash, d);
+    a->lease.port = applies && d->n_checks == 0 ? &a->port_check : NULL;
+}
+
 /* Notes what has changed in an instance of the manifest, and returns its goal. */
-static enum lease_goal update_wanted(struct agent_lease *a)
+static enum lease_goal update_wanted(const struct leases *l, struct agent_lease *a)
 {
     /* The server's results are old, and a renewal would end the RENEW_TIMEOUT that overrules them. */
     if (a->is_suspect && a->item->awaits_result)
@@ -325,6 +368,7 @@ static enum lease_goal update_wanted(struct agent_lease *a)
         a->spec = spec_ref(a->item->spec);
         a->lease.has_new_spec = true;
         a->lease.renew_timeout_s = attribute_number(a->spec, ATTRIBUTE_RENEW_TIMEOUT);
+        start_port_check(l, a);
     }
     if (!spec_request_fits(a->spec) || a->spec->n_checks > LEASE_REPORTS_MAX) {
         refuse(a, "too many tags, metadata entries, ports and checks");
@@ -373,8 +417,10 @@ static void forget_removed(struct leases *l)
         if (a->has_unseen_crash)
             a->has_unseen_crash = a->item == NULL && manifest_crashes_contain(&l->manifest->crashes, a->node.hash);
         bool is_wanted = a->item != NULL || a->has_unseen_crash;
-        if (!is_wanted && (!a->lease.may_be_on_server || is_refused))
+        if (!is_wanted && (!a->lease.may_be_on_server || is_refused)) {
+            port_memory_forget(l->state_path, a->node.hash);
             lease_free(l, a);
+        }
     }
 }
 
@@ -390,7 +436,7 @@ static int set_goals(struct lease_client *c, bool is_renewal, struct err *e)
     l->probing_ms = 0;
     MAP_FOR_EACH (struct agent_lease, a, &l->by_key, node) {
         a->lease.has_new_spec |= a->owes_stated_id && client_may_use(&c->client, FEATURE_STATED_ID);
-        a->lease.goal = a->item != NULL ? update_wanted(a) : goal_of_unwanted(l, a, is_renewal);
+        a->lease.goal = a->item != NULL ? update_wanted(l, a) : goal_of_unwanted(l, a, is_renewal);
     }
     update_status(l);
     return 0;
@@ -403,7 +449,8 @@ void leases_init(struct leases *l, struct client_settings *settings, const struc
     static const struct lease_callbacks callbacks = {.prepare = set_goals,
                                                      .encode_register = encode_register,
                                                      .encode_reports = encode_reports,
-                                                     .on_outcome = on_outcome};
+                                                     .on_outcome = on_outcome,
+                                                     .on_port = on_port};
     *l = (struct leases){.manifest = NULL};
     lease_client_init(&l->client, &callbacks, settings, options);
     l->client.renew_ms = LEASES_RENEW_MS;

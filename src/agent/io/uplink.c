@@ -231,6 +231,7 @@ static void leave(struct uplink *u)
     struct manifest *empty = xcalloc(1, sizeof(*empty));
     strcpy(empty->suffix, u->leases.manifest->suffix);
     empty->is_complete = true;
+    u->leases.state_path = NULL; /* The definitions still exist, so their ports are not forgotten. */
     leases_set_manifest(&u->leases, empty);
     u->server->options.interrupt_fd = -1;
     u->server->timeout_ms = LEASE_EXIT_TIMEOUT_MS;
@@ -304,6 +305,7 @@ int uplink_start(const struct uplink_options *o, struct uplink **out, struct err
     struct uplink *u = xcalloc(1, sizeof(*u));
     u->options = *o;
     leases_init(&u->leases, o->settings, o->client_options);
+    u->leases.state_path = o->state_path;
     u->server = &u->leases.client;
     pthread_mutex_init(&u->lock, NULL);
     ev_async_init(&u->facts_changed, on_facts_changed);

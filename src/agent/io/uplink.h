@@ -20,7 +20,8 @@ struct uplink_options {
     struct ev_loop *loop;
     struct client_settings *settings; /* Only the uplink may use them until uplink_stop returns. */
     const struct client_options *client_options;
-    const char *address; /* borrowed; the host's address, or NULL to find it */
+    const char *address;    /* borrowed; the host's address, or NULL to find it */
+    const char *state_path; /* borrowed; see port_memory.h */
     /* Called after the first connection and whenever the facts change. Nothing is sent until the next uplink_submit. */
     void (*on_facts)(void *arg, const struct agent_facts *facts);
     void *arg;

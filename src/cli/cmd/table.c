@@ -33,6 +33,7 @@ const struct cli_command cli_commands[] = {
             "deregisters it when it exits. On SIGTERM or SIGINT, the client drains the instance, waits for cached DNS\n"
             "responses to expire, and then forwards the signal. A second signal is forwarded immediately, as are\n"
             "SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2.\n"
+            "Without --check, the instance fails if its port closes; --meta rollcall-port-check=no prevents that.\n"
             "The exit status is that of the program, or 128 + n if it was terminated by signal n.\n",
         .example = "--service web --port 8080 --check http://:8080/healthz -- ./server",
         .options = run_options,

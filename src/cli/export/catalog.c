@@ -54,13 +54,14 @@ static void collect_ports(struct catalog_scratch *p, const struct reply *list)
 }
 
 /* Adds the instance's own checks to p->in. Skips those inherited from a [service NAME] section, because they are server
- * configuration. */
+ * configuration, and the check of the port, which only a running client can add. */
 static void collect_checks(struct catalog_scratch *p, const struct reply *list)
 {
     for (size_t i = 0; i < list->n && p->in.n_checks < ITEMS_MAX; i++) {
         const struct reply *check = &list->items[i];
-        if (strcmp(reply_field_text(check, "from", ""), "service") != 0)
-            p->checks[p->in.n_checks++] = reply_field_text(check, "check", "");
+        const char *text = reply_field_text(check, "check", "");
+        if (strcmp(reply_field_text(check, "from", ""), "service") != 0 && !check_is_of_port(text))
+            p->checks[p->in.n_checks++] = text;
     }
 }
 

@@ -176,6 +176,11 @@ bool spec_is_unready(const struct instance_spec *d)
     return d->n_checks == 1 && strcmp(d->more->checks[0].text, CHECK_UNREADY) == 0;
 }
 
+bool spec_has_check_of_port(const struct instance_spec *d)
+{
+    return d->n_checks > 0 && check_is_of_port(d->more->checks[0].text);
+}
+
 bool spec_is_container(const struct instance_spec *d)
 {
     for (size_t k = 0; k < d->n_checks; k++)

@@ -155,6 +155,7 @@ const char *attribute_source_origin(const char *source);
 /* The only check of an instance whose program has yet to open its port. It never gets a result. */
 #define CHECK_UNREADY "agent:unready"
 bool spec_is_unready(const struct instance_spec *d);
+bool spec_has_check_of_port(const struct instance_spec *d);
 
 /* See INTERNAL_ATTRIBUTES. */
 bool spec_has_keeper(const struct instance_spec *d);

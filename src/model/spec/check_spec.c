@@ -683,6 +683,11 @@ int check_spec_parse(const char *text, char *storage, struct check_spec *out, st
     return verify_options(out, e);
 }
 
+bool check_is_of_port(const char *text)
+{
+    return strcmp(text, CHECK_OF_PORT) == 0 || strcmp(text, CHECK_OF_OPEN_PORT) == 0;
+}
+
 /* Writes the first word of a spec with "*" for its credentials, and one "*" for its query and fragment. Returns the end
  * of the output. */
 static char *redact_target(const struct check_spec *s, char *out)
@@ -709,6 +714,8 @@ static char *redact_target(const struct check_spec *s, char *out)
 
 char *check_redact(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX])
 {
+    if (check_is_of_port(s->text)) /* Its two forms are one check to the user. */
+        return strcpy(out, CHECK_OF_PORT);
     char *end = redact_target(s, out);
     for (const char *word = next_word(s->text); *word != '\0'; word = next_word(word)) {
         const struct option_row *row = find_option(word);

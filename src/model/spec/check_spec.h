@@ -34,6 +34,12 @@
 #define CHECK_DEFAULT_TIMEOUT_MS   10000
 #define CHECK_SHORT_TIMEOUT_MS     2000 /* For a probe of an adaptive check whose failure can only move traffic. */
 
+/* The check that a client adds to an instance that has none (client/port_check.h). It yields to the service's default
+ * check. The second form is served without waiting for a report. */
+#define CHECK_OF_PORT      "agent:port"
+#define CHECK_OF_OPEN_PORT CHECK_OF_PORT " initial=passing"
+bool check_is_of_port(const char *text);
+
 #define START_ALLOWANCE_MS 60000 /* How long a new instance may take to become healthy without raising an alert. */
 
 /* Ordered by increasing severity. The worst check determines the health of the instance. */

@@ -194,6 +194,22 @@ static bool rank_host(const struct publisher *p, const struct instance_spec *d, 
 
 /* ── the spec ── */
 
+/* Returns the form of CHECK_OF_PORT to register for `d`, or NULL if that check does not apply. An instance keeps the
+ * form that it has, and with it the check's state. */
+static const char *const *choose_port_check(const struct publisher *p, const char *service,
+                                            const struct instance_spec *d, const char *const *requested)
+{
+    const struct service *s = registry_service(p->registry, service);
+    if (!nodes_may_use(p->nodes, FEATURE_PORT_CHECK) || (s != NULL && s->policy.check != NULL))
+        return NULL;
+    const struct instance *old = registry_find(p->registry, service, d->id);
+    if (old != NULL && registry_file(p->registry, old) != NULL) /* A client may only repeat its definition. */
+        return NULL;
+    if (old != NULL && spec_has_check_of_port(old->spec))
+        return &old->spec->more->checks[0].text;
+    return requested;
+}
+
 int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in, struct instance_spec **out,
                      struct err *e)
 {
@@ -202,6 +218,9 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
         in->node = NULL;
     if (in->stated_id != NULL && !nodes_may_use(p->nodes, FEATURE_STATED_ID))
         in->stated_id = NULL;
+    bool requests_port_check = in->n_checks == 1 && check_is_of_port(in->checks[0]);
+    if (requests_port_check) /* The defaults are those of an instance without checks. */
+        in->n_checks = 0;
     int rc = spec_new(in, &spec_default_limits, out, e);
     if (rc != 0)
         return rc;
@@ -212,6 +231,11 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
         has_changed = infer_node(p, service, *out, in);
     else if (p->nodes != NULL && in->node != NULL)
         has_changed = infer_own_address(p, service, *out, in);
+    if (requests_port_check) {
+        in->checks = choose_port_check(p, service, *out, in->checks);
+        in->n_checks = in->checks != NULL ? 1 : 0;
+        has_changed = true;
+    }
     const char *region = default_region(p, service, *out);
     if (region != NULL) {
         in->region = region;

@@ -3,9 +3,13 @@ noinst_LIBRARIES += libnet_tls.a
 libnet_tls_a_SOURCES = \
 	src/platform/net/dial_error.c \
 	src/platform/net/dial_error.h \
+	src/platform/net/open_ports.c \
+	src/platform/net/open_ports.h \
 	src/platform/net/peer_user.c \
 	src/platform/net/peer_user.h \
 	src/platform/net/socket_address.h \
+	src/platform/net/sockopt.c \
+	src/platform/net/sockopt.h \
 	src/platform/net/tls.c \
 	src/platform/net/tls.h
 
@@ -47,7 +51,5 @@ libnet_a_SOURCES = \
 	src/platform/net/name_servers.c \
 	src/platform/net/name_servers.h \
 	src/platform/net/sockets.c \
-	src/platform/net/sockets.h \
-	src/platform/net/sockopt.c \
-	src/platform/net/sockopt.h
+	src/platform/net/sockets.h
 endif

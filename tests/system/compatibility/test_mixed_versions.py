@@ -296,6 +296,23 @@ def test_drain_relies_on_the_grade_until_the_last_upgrade(mixed, start_agent, pr
     assert "BADARG" not in agent.log()
 
 
+def test_ports_are_checked_after_the_last_upgrade(mixed, start_agent, programs, tmp_path):
+    nodes = list(mixed.values())
+    (tmp_path / "services.d").mkdir(mode=0o755)
+    with socket.create_server((CHANGING, 0)) as daemon:
+        (tmp_path / "services.d/db.json").write_text(
+            json.dumps({"service": {"name": "db", "address": CHANGING, "port": daemon.getsockname()[1]}}))
+        start_agent(mixed["new"])
+        wait_served(nodes, "db", CHANGING)
+        [before] = listed(mixed["new"], "db")
+        assert before["checks"] == []
+        mixed["old"].use_programs(programs["new"])
+        mixed["old"].restart()
+        wait_until(lambda: instance(mixed["new"], "db", before["id"])["checks"])
+    mixed["new"].call("REGISTER", "db", STEADY, 80)
+    wait_served(nodes, "db", STEADY)
+
+
 def test_nodes_agree_on_503_and_429_before_and_after_the_last_upgrade(mixed, start_agent, programs, server, tmp_path):
     nodes = [mixed["old"], mixed["new"]]
 

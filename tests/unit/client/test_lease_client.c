@@ -56,7 +56,10 @@ static struct lease *add_lease(void)
 
 static int set_up(void **state)
 {
-    static const struct lease_callbacks callbacks = {prepare, encode_register, encode_reports, on_outcome};
+    static const struct lease_callbacks callbacks = {.prepare = prepare,
+                                                     .encode_register = encode_register,
+                                                     .encode_reports = encode_reports,
+                                                     .on_outcome = on_outcome};
     const struct client_options options = {.server = "a,b,c", .timeout_ms = TIMEOUT_MS, .interrupt_fd = -1};
     net_init();
     memset(&f, 0, sizeof(f));

@@ -335,7 +335,8 @@ static enum id_rank rank_by_server(const struct id_search *s, const struct insta
     if (attribute_count(i->spec, ATTRIBUTE_NODE) > 0)
         return is_own ? RANK_OWN_OTHER_NODE : RANK_NONE;
     /* A plain native instance never records its node. It belongs to the agent of its owner. */
-    bool is_plain = i->spec->n_checks == 0 && spec_meta(i->spec, META_ID) == NULL;
+    bool has_own_checks = i->spec->n_checks > 0 && !spec_has_check_of_port(i->spec);
+    bool is_plain = !has_own_checks && spec_meta(i->spec, META_ID) == NULL;
     return is_plain ? RANK_NONE : RANK_NO_NODE;
 }
 

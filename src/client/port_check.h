@@ -1,0 +1,62 @@
+/* The check that a lease client gives to an instance of its own host that has none. The port passes while the kernel
+ * lists a listener for it, and nothing is sent to that. Once it has had a listener and has lost it, a refused
+ * connection fails it like an adaptive TCP check. See "The port check" in docs/design/lease-client.md.
+ *
+ * A program calls port_check_init, sets lease.port, and adds port_check_text to its REGISTER. The lease client does the
+ * rest. Times are clock_mono_ms. */
+#ifndef CLIENT_PORT_CHECK_H
+#define CLIENT_PORT_CHECK_H
+
+#include "client/lease.h"
+#include "model/registry/check.h"
+#include "platform/net/open_ports.h"
+
+#define PORT_CHECK_KEY "rollcall-port-check" /* metadata whose value "no" turns the check off */
+
+enum port_listener { LISTENER_NONE, LISTENER_TCP, LISTENER_UDP };
+
+enum port_event {
+    PORT_UNCHANGED,
+    PORT_LEARNED,   /* It has its first listener. */
+    PORT_CHANGED,   /* The check has another status. */
+    PORT_UNCHECKED, /* The user should know that the check does not apply. This occurs only once. */
+};
+
+struct port_check {
+    struct ip_endpoint endpoints[2]; /* one for each IP address */
+    size_t n_endpoints;
+    bool is_udp;                 /* The registration says so. */
+    enum port_listener listener; /* the first that it has had; a program may restore it after port_check_init */
+    struct check_state state;    /* It has no results while the check does not apply. */
+    char note[ERR_TEXT_MAX];     /* explains the state, or PORT_UNCHECKED */
+    uint64_t due_ms;             /* of the next probe */
+    unsigned n_misses;           /* probes that have found no listener before the first */
+    bool has_seen_udp, has_warned;
+
+    bool is_requested;         /* REGISTER has the check. */
+    bool was_accepted;         /* A server has accepted such a REGISTER. */
+    uint64_t omitted_until_ms; /* after a server has refused it */
+};
+
+/* The sockets of this host, which the probes of one moment share. Start with zeros. */
+struct port_scan {
+    struct open_ports tcp, udp;
+    bool is_read;
+};
+void port_scan_fini(struct port_scan *s);
+
+/* Validates the value of PORT_CHECK_KEY, which may be NULL. Returns 0 or ERR_BADARG. */
+int port_check_verify_option(const char *value, struct err *e) MUST_CHECK;
+/* Prepares the check of an instance's address and port. `option` is the value of PORT_CHECK_KEY, or NULL. Returns false
+ * if there is nothing to check: the option is "no", the port is 0, or the address is a host name. */
+bool port_check_init(struct port_check *p, const char *address, uint16_t port, bool is_udp, const char *option);
+/* Probes the port, and sets p->due_ms. Blocks for at most 10 ms for each address. */
+enum port_event port_check_probe(struct port_check *p, struct port_scan *scan, uint64_t now_ms);
+/* Decides before each round whether l->port is part of the registration, and marks the lease if that has changed. */
+void port_check_plan(struct lease *l, bool is_supported, uint64_t now_ms);
+/* Returns the check for REGISTER, or NULL if there is none. `p` may be NULL. */
+const char *port_check_text(const struct port_check *p);
+/* Appends the REPORT of l->port, if there is one. Returns the number of requests. */
+size_t port_check_encode_report(const struct lease *l, bool only_failures, struct buf *requests);
+
+#endif
