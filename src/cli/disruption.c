@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/io/clock.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "client/cmdline/screen.h"
@@ -21,6 +22,7 @@ struct assessment {
     const struct disruption_scope *scope;
     enum disruption_question question;
     struct disruption *out;
+    uint64_t waited_ms;   /* from scope->start_ms to the first request */
     struct reply nodes;   /* The reply to NODES, once it is needed. */
     bool *is_unreachable; /* for each of them, so that it costs only one timeout */
 
@@ -51,6 +53,19 @@ static bool is_drained(const struct reply *instance)
 static bool is_up(const struct reply *instance)
 {
     return strcmp(reply_field_text(instance, "grade", ""), "up") == 0;
+}
+
+/* A drained instance has the grade down, whatever its checks say. */
+static bool passes_checks(const struct reply *instance)
+{
+    const struct reply *checks = reply_field_list(instance, "checks");
+    for (size_t k = 0; k < checks->n; k++) {
+        const char *status = reply_field_text(&checks->items[k], "status", "");
+        bool passes = strcmp(status, "passing") == 0 || strcmp(status, "warning") == 0;
+        if (!passes && reply_field(&checks->items[k], "tag") == NULL)
+            return false;
+    }
+    return true;
 }
 
 static bool any_is_up(struct instance_subset s)
@@ -95,7 +110,7 @@ static void ask_owner(struct assessment *a)
 static const struct reply *owners_view(struct assessment *a, const struct reply *instance)
 {
     const char *owner = reply_field_text(instance, "owner", NULL);
-    if (owner == NULL || !is_up(instance) || reply_field_list(instance, "checks")->n == 0)
+    if (owner == NULL || reply_field_list(instance, "checks")->n == 0)
         return instance;
     if (!cstr_equal(a->owner, owner)) {
         reply_fini(&a->owner_listing);
@@ -111,7 +126,7 @@ static const struct reply *owners_view(struct assessment *a, const struct reply 
 /* Returns whether the instance works, and notes it if only its grade says so. */
 static bool confirm_working(struct assessment *a, const struct reply *listed)
 {
-    const struct reply *instance = owners_view(a, listed);
+    const struct reply *instance = is_up(listed) ? owners_view(a, listed) : listed;
     if (!is_up(instance))
         return false;
     if (reply_field(instance, "probed") != NULL)
@@ -150,6 +165,20 @@ static void await_one_of(struct assessment *a, struct instance_subset candidates
     else
         add_awaited(a, id_of(example), "is",
                     reply_field_text(example, "finding", reply_field_text(example, "state", "")));
+}
+
+/* Awaits the service if the end of a drain could serve a target on the strength of a pass from before its restart. */
+static void await_new_probes(struct assessment *a, struct instance_subset targets)
+{
+    for (size_t i = 0; i < targets.n; i++) {
+        if (!is_drained(targets.items[i]))
+            continue;
+        const struct reply *instance = owners_view(a, targets.items[i]);
+        if (passes_checks(instance) && (uint64_t)reply_field_number(instance, "passed_ms", 0) > a->waited_ms) {
+            add_awaited(a, id_of(instance), "may have", "restarted");
+            return;
+        }
+    }
 }
 
 /* Awaits the service if an instance has crashed or expired, and still has its alert. */
@@ -221,6 +250,10 @@ static bool is_excepted(const struct assessment *a)
 /* `others` are undrained. So are `targets`, if the question is DISRUPTION_IS_RELEASED. */
 static int judge_service(struct assessment *a, struct instance_subset targets, struct instance_subset others)
 {
+    if (a->question == DISRUPTION_MAY_RELEASE) {
+        await_new_probes(a, targets);
+        return CLI_OK;
+    }
     if (a->question == DISRUPTION_IS_RELEASED) {
         await_one_of(a, targets);
         return CLI_OK;
@@ -300,6 +333,7 @@ int disruption_assess(struct cli *cli, const struct disruption_scope *scope, enu
 {
     struct assessment a = {.cli = cli, .scope = scope, .question = question, .out = out, .service = scope->service};
     const char *id = scope->id;
+    a.waited_ms = clock_mono_ms() - scope->start_ms;
     *out = (struct disruption){.n_targets = 0};
     int status = scope->host != NULL ? assess_host(&a) : assess_service(&a, &id, 1);
     reply_fini(&a.nodes);

@@ -16,20 +16,22 @@ struct disruption_scope {
     const char *service, *id;                      /* of that instance */
     const char *excepted[DISRUPTION_EXCEPTED_MAX]; /* services to disregard */
     size_t n_excepted;
+    uint64_t start_ms; /* the clock_mono_ms at which the command began */
 };
 
 /* Each list is text for people, with commas between its items. */
 struct disruption {
     size_t n_targets;    /* including those of excepted services */
     size_t n_undrained;  /* targets without any drain; likewise */
-    struct buf awaited;  /* the services that lack a working instance, each with a reason */
+    struct buf awaited;  /* the services that the question awaits, each with a reason */
     struct buf unproven; /* the instances that count as working because of their grade alone */
     struct buf emptied;  /* the services and check tags in which only targets are up, if any instance is */
 };
 
 enum disruption_question {
     DISRUPTION_MAY_DRAIN,    /* Awaits a working instance among the other undrained ones. */
-    DISRUPTION_IS_RELEASED,  /* Awaits one among the undrained targets. */
+    DISRUPTION_MAY_RELEASE,  /* Awaits a probe after `start_ms` of each drained target that passes its checks. */
+    DISRUPTION_IS_RELEASED,  /* Awaits a working instance among the undrained targets. */
     DISRUPTION_WHAT_IS_LEFT, /* Awaits nothing. */
 };
 

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/io/clock.h"
 #include "base/text/cstr.h"
 #include "client/client.h"
 #include "platform/net/dial_error.h"
@@ -108,6 +109,8 @@ static enum port_event apply_result(struct port_check *p, bool is_failure, const
     const struct check_result success = {.status = CHECK_PASSING};
     const struct check_result *result = is_failure ? &failure : &success;
     bool has_changed = check_step(&p->state, &thresholds, result, now_ms);
+    if (!is_failure)
+        p->state.passed_ms = now_ms;
     if (p->state.status == result->status)
         CSTR_COPY(p->note, note);
     else
@@ -222,6 +225,7 @@ size_t port_check_encode_report(const struct lease *l, bool only_failures, struc
         return 0;
     report.check = CHECK_OF_PORT;
     report.note = l->port->note;
+    report.passed_age_ms = check_passed_age_ms(check_passed_ms(&l->port->state), clock_mono_ms());
     struct report_command command;
     size_t argc = report_command_init(&command, l->service, l->id, &report);
     client_encode(requests, command.argv, argc);

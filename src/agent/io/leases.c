@@ -10,7 +10,6 @@
 #include "agent/io/port_memory.h"
 #include "base/hash.h"
 #include "base/log.h"
-#include "base/minmax.h"
 #include "base/must.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
@@ -320,9 +319,8 @@ static size_t encode_reports(struct lease_client *c, struct lease *lease, bool o
         char position[sizeof("65535")];
         *decimal_put(position, (uint16_t)(k + 1)) = '\0';
         stated.check = position;
-        uint64_t passed_ms = a->item->reports[k].passed_ms;
-        if (passed_ms != 0 && client_may_use(&c->client, FEATURE_PASSED))
-            stated.passed_age_ms = (uint32_t)MIN(clock_mono_ms() - passed_ms + 1, UINT32_MAX);
+        if (client_may_use(&c->client, FEATURE_PASSED))
+            stated.passed_age_ms = check_passed_age_ms(a->item->reports[k].passed_ms, clock_mono_ms());
         struct report_command command;
         size_t argc = report_command_init(&command, a->service, a->lease.id, &stated);
         client_encode(requests, command.argv, argc);

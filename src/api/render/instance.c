@@ -137,7 +137,7 @@ static void write_resolution(struct writer *w, const struct render_context *cont
 }
 
 /* Writes the fields that appear only if they apply: an override, a host drain, the cause of a failure, an overdue
- * check, the proof of a probe, and the addresses of a host name. */
+ * check, the latest passed probe, and the addresses of a host name. */
 static void write_rare_fields(struct writer *w, const struct render_context *context, const struct instance *i)
 {
     char reason[CHECKS_REASON_MAX];
@@ -161,9 +161,10 @@ static void write_rare_fields(struct writer *w, const struct render_context *con
         writer_number(w, "silent_ms", i->checks->renew_timeout_ms);
     if (instance_has_lost_address(i, i->spec))
         writer_text(w, "address_lost", LOST_ADDRESS_REASON);
-    enum proof proof = instance_proof(i);
-    if (proof != PROOF_UNAVAILABLE)
-        writer_bool(w, "probed", proof == PROOF_GIVEN);
+    if (instance_passed_ms(i) != 0) {
+        writer_number(w, "passed_ms", elapsed_ms(context, instance_passed_ms(i)));
+        writer_bool(w, "probed", instance_has_passed_since_drain(i));
+    }
     if (i->spec->has_host)
         write_resolution(w, context, i);
 }

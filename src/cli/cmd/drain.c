@@ -249,12 +249,15 @@ static int change_drain(struct cli *cli, struct drain_request *request, bool is_
 /* ── --wait ── */
 
 /* Appends what the command has yet to wait for, or nothing. */
-static void describe_wait(const struct drain_request *request, struct disruption *d, struct buf *out)
+static void describe_wait(enum disruption_question question, struct disruption *d, struct buf *out)
 {
-    if (request->is_off && d->n_targets == 0)
+    static const char *const subjects[] = {[DISRUPTION_MAY_DRAIN] = "another working instance",
+                                           [DISRUPTION_MAY_RELEASE] = "a new probe",
+                                           [DISRUPTION_IS_RELEASED] = "a working instance"};
+    if (question == DISRUPTION_IS_RELEASED && d->n_targets == 0)
         buf_puts(out, "an instance to register");
     else if (d->awaited.len > 0)
-        buf_printf(out, "%s working instance of %s", request->is_off ? "a" : "another", buf_cstr(&d->awaited));
+        buf_printf(out, "%s of %s", subjects[question], buf_cstr(&d->awaited));
 }
 
 static int give_up(const struct drain_request *request, const char *awaited)
@@ -268,10 +271,9 @@ static int give_up(const struct drain_request *request, const char *awaited)
 
 /* Polls until nothing is awaited or the time is up. Once it waits, it also outlasts a restart of the server. The caller
  * frees `d`, which receives the last assessment. */
-static int await_services(struct cli *cli, const struct drain_request *request, struct disruption *d)
+static int await_services(struct cli *cli, const struct drain_request *request, enum disruption_question question,
+                          struct disruption *d)
 {
-    enum disruption_question question = request->is_off ? DISRUPTION_IS_RELEASED : DISRUPTION_MAY_DRAIN;
-    uint64_t start_ms = clock_mono_ms();
     struct buf announced = {0};
     int status = disruption_assess(cli, &request->scope, question, d);
     if (status != CLI_OK)
@@ -279,7 +281,7 @@ static int await_services(struct cli *cli, const struct drain_request *request, 
     for (;;) {
         if (status == CLI_OK) {
             struct buf awaited = {0};
-            describe_wait(request, d, &awaited);
+            describe_wait(question, d, &awaited);
             if (awaited.len > 0 && strcmp(buf_cstr(&awaited), buf_cstr(&announced)) != 0)
                 cli_fail(CLI_OK, "waiting for %s", buf_cstr(&awaited));
             buf_fini(&announced);
@@ -287,8 +289,9 @@ static int await_services(struct cli *cli, const struct drain_request *request, 
         }
         if (announced.len == 0)
             break;
-        if (clock_mono_ms() - start_ms >= request->max_wait_ms) {
-            status = give_up(request, buf_cstr(&announced));
+        if (clock_mono_ms() - request->scope.start_ms >= request->max_wait_ms) {
+            if (question != DISRUPTION_MAY_RELEASE) /* The drain ends in any case. */
+                status = give_up(request, buf_cstr(&announced));
             break;
         }
         (void)poll(NULL, 0, POLL_MS);
@@ -327,7 +330,7 @@ static int report_remainder(struct cli *cli, const struct drain_request *request
 static int drain_when_spared(struct cli *cli, struct drain_request *request)
 {
     struct disruption d;
-    int status = await_services(cli, request, &d);
+    int status = await_services(cli, request, DISRUPTION_MAY_DRAIN, &d);
     if (status == CLI_OK)
         status = change_drain(cli, request, d.emptied.len == 0);
     disruption_fini(&d);
@@ -337,10 +340,13 @@ static int drain_when_spared(struct cli *cli, struct drain_request *request)
 static int release_and_await(struct cli *cli, struct drain_request *request)
 {
     struct disruption d;
-    int status = change_drain(cli, request, true);
+    int status = await_services(cli, request, DISRUPTION_MAY_RELEASE, &d);
+    disruption_fini(&d);
+    if (status == CLI_OK)
+        status = change_drain(cli, request, true);
     if (status != CLI_OK)
         return status;
-    status = await_services(cli, request, &d);
+    status = await_services(cli, request, DISRUPTION_IS_RELEASED, &d);
     if (status == CLI_OK)
         print_success(cli, d.n_undrained > 0 ? "back in service" : "still out of service, because of another drain");
     disruption_fini(&d);
@@ -349,7 +355,7 @@ static int release_and_await(struct cli *cli, struct drain_request *request)
 
 int cli_cmd_drain(struct cli *cli, struct args *a)
 {
-    struct drain_request request = {.max_wait_ms = MAX_WAIT_DEFAULT_MS};
+    struct drain_request request = {.scope.start_ms = clock_mono_ms(), .max_wait_ms = MAX_WAIT_DEFAULT_MS};
     int status = parse_options(cli, a, &request);
     if (status == CLI_OK && request.host == NULL)
         status = instance_find(cli, a->operands, a->n_operands, &request.instance);

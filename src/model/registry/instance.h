@@ -260,15 +260,12 @@ struct evidence instance_evidence(const struct instance *i, uint64_t now_ms);
 bool instance_has_only_standbys(const struct instance *i);
 /* Returns the outcome of check `k` of instance_check_spec, whichever node runs it. */
 enum check_outcome instance_check_outcome(const struct instance *i, size_t k);
-/* Whether the checks vouch for the program that runs now. It may have restarted during a drain, and a check keeps its
- * status for some time. */
-enum proof {
-    /* Another node owns the instance, or none of its health checks has frequent probes whose times are known. */
-    PROOF_UNAVAILABLE,
-    PROOF_PENDING,
-    PROOF_GIVEN, /* If a drain has ended, each such check has passed its latest probe, which began after that. */
-};
-enum proof instance_proof(const struct instance *i);
+/* Returns the earliest check_passed_ms of the health checks, which vouch only for a program that ran at that time.
+ * Returns 0 if another node owns the instance, or none of them has frequent probes whose times are known. */
+uint64_t instance_passed_ms(const struct instance *i);
+/* Returns whether that time, which must not be 0, is after the end of the last drain, during which the program may have
+ * restarted. */
+bool instance_has_passed_since_drain(const struct instance *i);
 /* Returns whether this node has accepted or refused a renewal of the instance since the previous call. */
 bool instance_take_heard(struct instance *i);
 

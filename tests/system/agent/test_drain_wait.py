@@ -17,7 +17,7 @@ import hosts
 from agent_process import server_list
 from agent_site import AgentSite, put, wait_served, wait_states
 from cli_process import CliProcess
-from listing import instance
+from listing import instance, listed
 from scripted_target import ScriptedTarget
 from source_tree import source_path
 from waiting import TIMEOUT_S, stays, wait_until
@@ -53,19 +53,28 @@ while [ -e "$REQUEST" ]; do sleep 0.05; done
 """
 
 
+def responds(address):
+    with contextlib.closing(http.client.HTTPConnection(address, PORT, timeout=TIMEOUT_S)) as connection, \
+            contextlib.suppress(ConnectionRefusedError):
+        connection.request("GET", "/")
+        return connection.getresponse().status == 200
+    return False
+
+
 class WebSite(AgentSite):
     """Hosts A and B run `web` and an agent. In a cluster, each of them uses a node of its own."""
 
-    def __init__(self, network, servers, start_agent, directory):
+    def __init__(self, network, servers, start_agent, directory, checks):
         super().__init__(network, start_agent, directory)
         self.servers, self.programs, self.agents = servers, {}, {}
         self.server_of = {A: servers[0], B: servers[-1]}
         for host in A, B:
             self.restart(host, 0)
-            definition = {"name": "web", "port": PORT, "check": {"http": f"http://localhost:{PORT}/"}}
+            definition = {"name": "web", "port": PORT, "checks": checks}
             self.agents[host] = self.agent(host, definition, servers=[self.server_of[host]])
         for s in servers:
             wait_served(s, "web", A, B)
+        wait_until(lambda: responds(A) and responds(B) and all(i["checks"] for i in listed(servers[0], "web")))
 
     def stop(self, host):
         if program := self.programs.pop(host, None):
@@ -84,22 +93,18 @@ class WebSite(AgentSite):
         with self.hosts[host]:
             return self.server_of[host].cli("drain", "--self", *words, check=check)
 
-    def request(self):
-        """Tries each address, as programs do after getaddrinfo."""
-        for address in self.servers[0].query_records("web.service.local", "A"):
-            with contextlib.closing(http.client.HTTPConnection(address, PORT, timeout=TIMEOUT_S)) as connection, \
-                    contextlib.suppress(ConnectionRefusedError):
-                connection.request("GET", "/")
-                return connection.getresponse().status == 200
-        return False
+    def request(self, verdict):
+        """`verdict` is any for a program that tries each address, or all for one that may pick any of them."""
+        addresses = self.servers[0].query_records("web.service.local", "A")
+        return bool(addresses) and verdict(map(responds, addresses))
 
     @contextlib.contextmanager
-    def without_failed_requests(self):
+    def without_failed_requests(self, verdict=all):
         done, results = threading.Event(), []
 
         def send():
             while not done.wait(0.05):
-                results.append(self.request())
+                results.append(self.request(verdict))
 
         with ThreadPoolExecutor() as pool:
             traffic = pool.submit(send)
@@ -111,7 +116,7 @@ class WebSite(AgentSite):
         assert results and all(results), f"{results.count(False)} of {len(results)} requests have failed"
 
 
-@pytest.fixture(params=["standalone", "cluster"])
+@pytest.fixture(params=["standalone", "cluster", "no check"])
 def site(request, start_network, server, cluster, start_agent, tmp_path):
     network = start_network(3)
     options = {"registry.insecure": "yes"}
@@ -120,24 +125,28 @@ def site(request, start_network, server, cluster, start_agent, tmp_path):
         servers = [c.add(f"n{n}", registry=f"{SERVER}:{7400 + n}") for n in range(2)]
     else:
         servers = [server(registry=f"{SERVER}:7400", options=options)]
-    with WebSite(network, servers, start_agent, tmp_path) as site:
+    checks = [] if request.param == "no check" else [f"http://localhost:{PORT}/"]
+    with WebSite(network, servers, start_agent, tmp_path, checks) as site:
         yield site
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize("start_s", [3, pytest.param(15, marks=pytest.mark.soak)])
 def test_a_rolling_restart_loses_no_request_and_a_broken_release_stops(site, start_s):
-    with site.without_failed_requests():
+    def drain_and_restart(host, seconds):
+        assert site.drain(host, "--wait").stdout.splitlines()[-1] == "safe to stop"
+        site.restart(host, seconds)
+
+    with site.without_failed_requests(all):
+        drain_and_restart(B, start_s)
+        assert site.drain(B, "--off", "--wait").stdout.splitlines()[-1] == "back in service"
+    with site.without_failed_requests(any):  # A plain --off serves the instance until its next probe.
         for host, seconds in (A, start_s), (B, 3600):
-            assert site.drain(host, "--wait").stdout.splitlines()[-1] == "safe to stop"
-            site.restart(host, seconds)
+            drain_and_restart(host, seconds)
             site.drain(host, "--off")
-    with site.without_failed_requests():
         done = site.drain(A, "--wait", "--max-wait", "2s", check=False)
         assert done.returncode == REFUSED and "waiting for another working instance of web" in done.stderr
         assert site.drain(B, "--off", *NO_WAIT, check=False).returncode == REFUSED
-        site.restart(B, 0)
-        assert site.drain(B, "--off", "--wait").stdout.splitlines()[-1] == "back in service"
 
 
 @pytest.mark.extended
