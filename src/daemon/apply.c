@@ -54,8 +54,7 @@ static bool add_resolver(void *arg, const struct config_network *network)
     return true;
 }
 
-/* Applies the domains, zone files, regions and response options to the publisher. */
-static void apply_names(struct server *s, const struct inputs *in)
+void server_apply_names(struct server *s, const struct inputs *in)
 {
     const struct config *c = in->config;
     struct ns_addresses ns;
@@ -97,11 +96,6 @@ static void apply_names(struct server *s, const struct inputs *in)
     memcpy(o.failover, c->dns.policy.failover, sizeof(o.failover));
     registry_count_quiet_change(s->registry); /* Makes `rollcall export --watch` read the static records again. */
     publish_configure(s->publisher, &o, s->time->now_ms);
-}
-
-void server_apply_networks(struct server *s)
-{
-    apply_names(s, s->inputs);
 }
 
 void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out)
@@ -150,7 +144,7 @@ int server_apply(struct server *s, const struct inputs *in, struct err *e)
     rc = apply_registry(s, in);
     if (rc != 0)
         return err_set_code(e, rc);
-    apply_names(s, in);
+    server_apply_names(s, in);
     log_set_level(in->config->server.log_level);
     log_set_format(in->config->server.log_format);
     return 0;

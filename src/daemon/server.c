@@ -77,7 +77,7 @@ static void on_module_event(void *arg, enum module_event event)
         ev_break(s->loop, EVBREAK_ALL); /* ends the wait in server_join */
     }
     if (event == MODULE_ADDRESSES_CHANGED || event == MODULE_DEFAULT_ADDRESS_CHANGED || event == MODULE_NODES_CHANGED)
-        server_apply_networks(s);
+        server_apply_names(s, s->inputs);
     if (event == MODULE_ADDRESSES_CHANGED)
         listen_watch_update(&s->listen_watch);
     modules_emit(&s->modules, event);

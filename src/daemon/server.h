@@ -159,8 +159,8 @@ void server_fit_limits(struct server *s, const struct config *c);
 
 /* Applies the options that can fail, at startup and on reload. */
 int server_apply(struct server *s, const struct inputs *in, struct err *e) MUST_CHECK;
-/* Applies again what depends on the host's networks or the cluster's nodes. */
-void server_apply_networks(struct server *s);
+/* Applies the domains, zone files, regions and response options, which also depend on the networks and the nodes. */
+void server_apply_names(struct server *s, const struct inputs *in);
 /* Derives the registry's options from `c` and the store type. `out` points into `c`. */
 void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out);
 

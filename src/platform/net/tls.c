@@ -80,7 +80,9 @@ static void *counted_malloc(size_t size, const char *file, int line)
 
 void tls_count_memory(void)
 {
-    CRYPTO_set_mem_functions(counted_malloc, counted_realloc, counted_free);
+    /* This fails only if a preloaded library has used OpenSSL. Sessions then count as ordinary, which is no reason to
+     * refuse to start. */
+    (void)CRYPTO_set_mem_functions(counted_malloc, counted_realloc, counted_free);
 }
 
 size_t tls_extra_bytes(const struct tls_conn *c)

@@ -197,7 +197,10 @@ static void list_node(struct http_call *call, struct json *j, struct instance *i
     if (consul_is_server(call->server, node))
         return;
     const struct instance *newest = http_ids_node_instance(call->server, node);
-    if (newest == NULL || !add_to_set(call, consul_node_name(call->server, newest)))
+    if (newest == NULL)
+        return;
+    const char *common_spelling = consul_node_name(call->server, newest); /* Its instances may differ in case. */
+    if (!add_to_set(call, common_spelling))
         return;
     const struct instance *description = find_node_description(call, node);
     if (description != NULL)

@@ -55,9 +55,8 @@ int consul_text(const json_t *object, const char *key, const char **out, struct 
 
 /* ── helpers for handlers that read a request body (register.c) ── */
 
-/* Parses the body as a JSON object; free it with consul_free_json. On error, sets a 400 response and returns NULL. */
+/* Parses the body as a JSON object, which the caller releases. On error, sets a 400 response and returns NULL. */
 json_t *consul_body(struct http_call *call);
-void consul_free_json(void *json);
 /* Fills the draft from the body, which is NULL for CONSUL_NO_BODY. Returns 0, or an error with a message in `d`. */
 typedef int consul_prepare_fn(struct http_call *call, json_t *body, struct consul_draft *d);
 enum consul_write_kind { CONSUL_AGENT, CONSUL_NO_BODY, CONSUL_CATALOG };

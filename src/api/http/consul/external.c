@@ -397,6 +397,11 @@ static enum http_outcome remove_next(struct http_call *call)
     return HTTP_EVENT;
 }
 
+static void free_json(void *json)
+{
+    json_decref(json);
+}
+
 /* Starts to remove what the request names: an instance, else a check, else all instances of the node. */
 static enum http_outcome begin_removal(struct http_call *call, json_t *body, struct consul_draft *d)
 {
@@ -406,7 +411,7 @@ static enum http_outcome begin_removal(struct http_call *call, json_t *body, str
     if (f.service_id.text == NULL && f.check_id.text != NULL)
         return consul_run_registration(call, CONSUL_CATALOG, prepare_check_removal);
     call->state = json_pack("[ss?]", f.node.text, f.service_id.text);
-    call->free_state = consul_free_json;
+    call->free_state = free_json;
     if (call->state == NULL)
         return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
     return remove_next(call);

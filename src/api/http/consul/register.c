@@ -69,11 +69,6 @@ json_t *consul_body(struct http_call *call)
     return json;
 }
 
-void consul_free_json(void *json)
-{
-    json_decref(json);
-}
-
 /* ── event sequence ── */
 
 /* Continues a registration after an event. Returns HTTP_EVENT to deregister the previous holder of the ServiceID, if
