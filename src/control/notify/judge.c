@@ -156,14 +156,15 @@ void end_loss_if_replaced(struct alert_tracker *tracker, const struct occasion *
 }
 
 /* Chooses the kind of event for a removal. An expiry is a failure outside a drain or maintenance. A crash is one during
- * a drain too, because the agent drains a container that is being killed. */
+ * a drain too, because the agent drains a container that is being killed. In maintenance, it is one if the instance has
+ * started during it: that is a broken release, and its alert keeps `drain --wait` from moving on to the next host. */
 static enum alert_kind kind_of_removal(const struct registry_change *x)
 {
     bool was_in_maintenance = x->old_state == STATE_MAINTENANCE;
     bool was_drained = x->old_state == STATE_DRAINING || was_in_maintenance;
     if (x->kind == CHANGE_EXPIRED && !was_drained)
         return ALERT_EXPIRED;
-    if (x->kind == CHANGE_CRASHED && !was_in_maintenance)
+    if (x->kind == CHANGE_CRASHED && (!was_in_maintenance || x->instance->is_unreleased))
         return ALERT_CRASHED;
     return ALERT_REMOVED;
 }

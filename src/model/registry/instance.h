@@ -175,8 +175,9 @@ struct instance {
     uint64_t revision;      /* Revision of the last change or, in a cluster, the last write. */
     struct verdict verdict; /* What this node shows. Its state is STATE_NONE while the instance is not registered. */
     struct verdict stored;  /* What the store has. An overlay or a host drain hides it. */
-    uint64_t order : 41;    /* Registration sequence number, increasing along service->ordered. */
+    uint64_t order : 40;    /* Registration sequence number, increasing along service->ordered. */
     bool is_host_drained : 1, has_override : 1;
+    bool is_unreleased : 1; /* This node has seen it start during its host's drain, which has not ended since. */
     bool has_passed : 1;    /* Has been healthy since it was registered or last in STATE_STARTING. */
     bool is_failed : 1;     /* Was served until its checks failed or its lease expired. */
     bool is_unresolved : 1; /* Not served, because this node has no address for its host name. */

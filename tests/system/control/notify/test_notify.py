@@ -140,12 +140,15 @@ def test_crash_loop_is_reported_although_the_instance_is_served(server):
     assert "4 times in a row" in s.cli("events", "web").stdout
 
 
-def test_crash_in_maintenance_raises_no_alert(server):
+def test_crash_in_maintenance_raises_an_alert_only_for_a_new_instance(server):
     s = server()
     register(s)
     assert "CRASHED takes no value" in s.redis_cli("DEREGISTER", "web", "a", "CRASHED", "1", check=False)
     s.call("HOST", "10.0.0.1", "DRAIN")
     assert s.call("DEREGISTER", "web", "a", "CRASHED") == 1 and s.call("EVENTS") == []
+    register(s)
+    s.call("DEREGISTER", "web", "a", "CRASHED")
+    assert event(s.call("EVENTS")[0])["event"] == "crashed"
 
 
 def test_surviving_node_reports_an_etcd_outage(cluster):
