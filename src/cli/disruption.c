@@ -137,13 +137,13 @@ static bool confirm_working(struct assessment *a, const struct reply *listed)
     return true;
 }
 
-static void add_awaited(struct assessment *a, const char *id, const char *verb, const char *condition)
+static void add_awaited(struct assessment *a, const char *id, const char *condition)
 {
     struct buf *out = next_item(&a->out->awaited);
     screen_text(out, a->service);
     buf_puts(out, " (");
     screen_text(out, id);
-    buf_printf(out, " %s ", verb);
+    buf_puts(out, ": ");
     screen_text(out, condition);
     buf_putc(out, ')');
 }
@@ -161,10 +161,10 @@ static void await_one_of(struct assessment *a, struct instance_subset candidates
     if (example == NULL)
         return;
     if (is_up(example))
-        add_awaited(a, id_of(example), "has", "not passed a probe since its drain");
+        add_awaited(a, id_of(example), "no probe has passed since its drain");
     else
-        add_awaited(a, id_of(example), "is",
-                    reply_field_text(example, "finding", reply_field_text(example, "state", "")));
+        add_awaited(a, id_of(example),
+                    reply_field_text(example, "finding_text", reply_field_text(example, "state", "")));
 }
 
 /* Awaits the service if the end of a drain could serve a target on the strength of a pass from before its restart. */
@@ -175,7 +175,7 @@ static void await_new_probes(struct assessment *a, struct instance_subset target
             continue;
         const struct reply *instance = owners_view(a, targets.items[i]);
         if (passes_checks(instance) && (uint64_t)reply_field_number(instance, "passed_ms", 0) > a->waited_ms) {
-            add_awaited(a, id_of(instance), "may have", "restarted");
+            add_awaited(a, id_of(instance), "it may have restarted");
             return;
         }
     }
@@ -193,7 +193,7 @@ static int await_replacement(struct assessment *a)
         const char *event = reply_field_text(alert, "event", "");
         bool is_loss = strcmp(event, "crashed") == 0 || strcmp(event, "expired") == 0;
         if (is_loss && reply_field_is_true(alert, "gone")) {
-            add_awaited(a, id_of(alert), "has", event);
+            add_awaited(a, id_of(alert), event);
             break;
         }
     }
@@ -239,12 +239,13 @@ static void note_emptied(struct assessment *a, struct instance_subset targets, s
 
 /* ── services ── */
 
-static bool is_excepted(const struct assessment *a)
+static bool match_exception(struct assessment *a)
 {
+    bool is_excepted = false;
     for (size_t i = 0; i < a->scope->n_excepted; i++)
         if (label_equal(a->scope->excepted[i], a->service))
-            return true;
-    return false;
+            is_excepted = a->out->is_matched[i] = true;
+    return is_excepted;
 }
 
 /* `others` are undrained. So are `targets`, if the question is DISRUPTION_IS_RELEASED. */
@@ -293,11 +294,12 @@ static int assess_service(struct assessment *a, const char **ids, size_t n)
             continue;
         }
         a->out->n_targets++;
-        a->out->n_undrained += !is_drained(instance);
         if (a->question != DISRUPTION_IS_RELEASED || !is_drained(instance))
             targets.items[targets.n++] = instance;
     }
-    if (!is_excepted(a))
+    if (a->question == DISRUPTION_IS_RELEASED && targets.n > 0)
+        screen_text(next_item(&a->out->released), a->service);
+    if (!match_exception(a))
         status = judge_service(a, targets, others);
     free(targets.items);
     free(others.items);
@@ -343,6 +345,7 @@ int disruption_assess(struct cli *cli, const struct disruption_scope *scope, enu
 
 void disruption_fini(struct disruption *d)
 {
+    buf_fini(&d->released);
     buf_fini(&d->awaited);
     buf_fini(&d->unproven);
     buf_fini(&d->emptied);

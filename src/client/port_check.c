@@ -215,11 +215,14 @@ const char *port_check_text(const struct port_check *p)
     return p->state.status == CHECK_PASSING ? CHECK_OF_OPEN_PORT : CHECK_OF_PORT;
 }
 
-size_t port_check_encode_report(const struct lease *l, bool only_failures, struct buf *requests)
+size_t port_check_encode_report(struct lease *l, bool only_failures, struct buf *requests)
 {
-    bool awaits_id = l->id[0] == '\0'; /* Until the next renewal, the form of the check states its result. */
-    if (l->goal != LEASE_SERVED || !l->port->is_requested || awaits_id)
+    if (l->goal != LEASE_SERVED || !l->port->is_requested)
         return 0;
+    if (l->id[0] == '\0') { /* The reply to REGISTER has yet to name it. */
+        l->has_new_reports = true;
+        return 0;
+    }
     struct check_report report = check_report_of(&l->port->state, &thresholds);
     if (only_failures && report.status != CHECK_CRITICAL)
         return 0;

@@ -57,6 +57,6 @@ void port_check_plan(struct lease *l, bool is_supported, uint64_t now_ms);
 /* Returns the check for REGISTER, or NULL if there is none. `p` may be NULL. */
 const char *port_check_text(const struct port_check *p);
 /* Appends the REPORT of l->port, if there is one. Returns the number of requests. */
-size_t port_check_encode_report(const struct lease *l, bool only_failures, struct buf *requests);
+size_t port_check_encode_report(struct lease *l, bool only_failures, struct buf *requests);
 
 #endif

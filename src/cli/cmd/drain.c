@@ -260,12 +260,20 @@ static void describe_wait(enum disruption_question question, struct disruption *
         buf_printf(out, "%s of %s", subjects[question], buf_cstr(&d->awaited));
 }
 
+/* One command line may serve hosts with different services, so this matters only once the command waits. */
+static void warn_of_unmatched(const struct disruption_scope *scope, const struct disruption *d)
+{
+    for (size_t i = 0; i < scope->n_excepted; i++)
+        if (!d->is_matched[i])
+            cli_fail(CLI_OK, "warning: --except %s matches none of the affected services", scope->excepted[i]);
+}
+
 static int give_up(const struct drain_request *request, const char *awaited)
 {
     char limit[DURATION_TEXT_MAX];
     cli_fail(CLI_REFUSED, "gave up after %s of waiting for %s", duration_format(request->max_wait_ms, limit), awaited);
     if (request->is_off)
-        return cli_fail(CLI_REFUSED, "the drain has ended all the same; --except SERVICE skips a service");
+        return cli_fail(CLI_REFUSED, "the drain has ended all the same");
     return cli_fail(CLI_REFUSED, "nothing was drained; to drain anyway, add --except SERVICE or --force");
 }
 
@@ -282,6 +290,8 @@ static int await_services(struct cli *cli, const struct drain_request *request, 
         if (status == CLI_OK) {
             struct buf awaited = {0};
             describe_wait(question, d, &awaited);
+            if (awaited.len > 0 && announced.len == 0 && d->n_targets > 0)
+                warn_of_unmatched(&request->scope, d);
             if (awaited.len > 0 && strcmp(buf_cstr(&awaited), buf_cstr(&announced)) != 0)
                 cli_fail(CLI_OK, "waiting for %s", buf_cstr(&awaited));
             buf_fini(&announced);
@@ -300,7 +310,7 @@ static int await_services(struct cli *cli, const struct drain_request *request, 
     }
     buf_fini(&announced);
     if (status == CLI_OK && d->unproven.len > 0)
-        cli_fail(CLI_OK, "relying on the grade of %s, because no time of a recent probe is known",
+        cli_fail(CLI_OK, "relying on the grade of %s (no check, a TTL check, rare probes, or release 2.0)",
                  buf_cstr(&d->unproven));
     return status;
 }
@@ -347,8 +357,10 @@ static int release_and_await(struct cli *cli, struct drain_request *request)
     if (status != CLI_OK)
         return status;
     status = await_services(cli, request, DISRUPTION_IS_RELEASED, &d);
-    if (status == CLI_OK)
-        print_success(cli, d.n_undrained > 0 ? "back in service" : "still out of service, because of another drain");
+    if (status == CLI_OK && !cli->is_json && d.released.len > 0)
+        printf("back in service: %s\n", buf_cstr(&d.released));
+    else if (status == CLI_OK)
+        print_success(cli, "still out of service, because of another drain");
     disruption_fini(&d);
     return status;
 }

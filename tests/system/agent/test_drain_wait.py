@@ -139,7 +139,7 @@ def test_a_rolling_restart_loses_no_request_and_a_broken_release_stops(site, sta
 
     with site.without_failed_requests(all):
         drain_and_restart(B, start_s)
-        assert site.drain(B, "--off", "--wait").stdout.splitlines()[-1] == "back in service"
+        assert site.drain(B, "--off", "--wait").stdout.splitlines()[-1] == "back in service: web"
     with site.without_failed_requests(any):  # A plain --off serves the instance until its next probe.
         for host, seconds in (A, start_s), (B, 3600):
             drain_and_restart(host, seconds)
@@ -218,7 +218,7 @@ def test_it_drains_only_once_another_instance_works(server):
     one, two = register(s, "web", ONE), register_reported(s, "web", TWO, "CRITICAL")
     assert waits(s, "web", one) and waits(s, "--host", ONE) and waits(s, "web", ONE)
     with CliProcess(s, "drain", "--wait", "web", one, "--json") as drain:
-        drain.wait_error(f"waiting for another working instance of web ({two} is critical)")
+        drain.wait_error(f"waiting for another working instance of web ({two}: critical)")
         assert instance(s, "web", one)["state"] == "passing"
         s.call("REPORT", "web", two, "PASSING")
         assert drain.end() == 0 and json.loads(drain.stdout()) == {"safe_s": 5}
@@ -241,6 +241,7 @@ def test_force_except_and_a_plain_drain_skip_the_wait(server):
         register(s, service, ONE)
         register_reported(s, service, TWO, "CRITICAL")
     assert waits(s, "--host", ONE, "--except", "db")
+    assert "--except dbb matches none" in s.cli("drain", "--host", ONE, *NO_WAIT, "--except", "dbb", check=False).stderr
     assert not waits(s, "--host", ONE, "--except", "db", "--except", "WEB")
     with CliProcess(s, "drain", "--force", "--host", ONE) as drain:
         assert drain.end() == 0 and drain.lines() == ["draining, safe to stop in 5s", "safe to stop"]
@@ -258,9 +259,18 @@ def test_a_lost_instance_counts_while_it_has_its_alert(server, loss):
     if loss == "crashed":
         s.call("DEREGISTER", "web", "two", "CRASHED")
     wait_states(s, "web", "passing")
-    assert f"two has {loss}" in s.cli("drain", "web", one, *NO_WAIT, check=False).stderr
+    assert f"two: {loss}" in s.cli("drain", "web", one, *NO_WAIT, check=False).stderr
     s.call("ALERTS", "DISMISS", "web")
     assert not waits(s, "web", one)
+
+
+def test_a_release_that_crashes_at_its_start_stops_the_next_drain(server):
+    s = server()
+    register(s, "web", TWO), register(s, "db", ONE)
+    s.cli("drain", "--host", ONE)
+    assert s.cli("run", "--service", "web", "--address", ONE, "--port", PORT, "--", "false", check=False).returncode
+    assert s.cli("drain", "--host", ONE, "--off", "--wait").stdout.splitlines()[-1] == "back in service: db"
+    assert waits(s, "--host", TWO)
 
 
 def test_the_last_line_names_what_is_empty_also_if_two_hosts_drain_at_once(server):
@@ -287,9 +297,9 @@ def test_off_waits_for_each_service_among_the_released_instances(server):
         register_reported(s, "db", ONE, "CRITICAL")
         s.call("DRAIN", "api", register(s, "api", ONE))
         release.signal(signal.SIGCONT)
-        release.wait_error(f"waiting for a working instance of web ({one} is critical)\n")
+        release.wait_error(f"waiting for a working instance of web ({one}: critical)\n")
         s.call("REPORT", "web", one, "PASSING")
-        assert release.end() == 0 and release.lines()[-1] == "back in service"
+        assert release.end() == 0 and release.lines()[-1] == "back in service: web, db"
     s.call("HOST", ONE, "DRAIN")
     assert "still out of service" in s.cli("drain", "--off", *NO_WAIT, "web", one).stdout
 
@@ -313,7 +323,7 @@ def test_a_pass_from_before_the_end_of_a_drain_proves_nothing(server, start_agen
             assert s.cli("drain", "--off", *NO_WAIT, *words, check=False).returncode == REFUSED
         if prober == "agent":
             stays(lambda: waits(s, "web", one), 3, "the agent's repeated report proves nothing")
-        assert "not passed a probe since its drain" in s.cli("drain", "web", one, *NO_WAIT, check=False).stderr
+        assert "no probe has passed since its drain" in s.cli("drain", "web", one, *NO_WAIT, check=False).stderr
         assert not waits(s, "web", "two")  # The other instance has no check.
 
 

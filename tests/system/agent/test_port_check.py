@@ -287,6 +287,16 @@ def test_keep_registers_an_open_port_once(server):
         stays(lambda: len(cli.lines()) == 1 and cli.stderr() == "", PROBE_S)
 
 
+def test_the_only_instance_is_a_last_resort_even_before_the_first_renewal(server):
+    s = server()
+    rare_renewals = "--ttl", "1h", "--renew-timeout", 0
+    with daemon(A) as sock, CliProcess(s, "register", "--keep", "web", A, port_of(sock), *rare_renewals) as cli:
+        cli.wait_line("registered")
+        sock.close()
+        wait_states(s, "web", "critical")
+        assert served(s, "web") == [A]
+
+
 def test_run_notices_that_its_program_has_closed_the_port(server):
     s = server()
     port = free_port()
