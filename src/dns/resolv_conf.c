@@ -79,6 +79,8 @@ void resolv_conf_read_line(char *line, struct resolv_conf *r)
         for (; word != NULL; word = strtok_r(NULL, SPACES, &rest))
             if (ascii_has_prefix(word, "ndots:"))
                 r->ndots = (unsigned)number_at_start(word + 6);
+            else if (ascii_has_prefix(word, "timeout:"))
+                r->timeout_s = (unsigned)number_at_start(word + 8);
     }
 }
 

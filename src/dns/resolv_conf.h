@@ -22,6 +22,7 @@ struct resolv_conf {
     char invalid[RESOLV_ADDRESS_MAX]; /* the last server that is not a valid address, or "" */
     char search[1024];                /* domains enclosed in spaces: " corp.example service.local " */
     unsigned ndots;
+    unsigned timeout_s;          /* 0 if it is not set */
     bool is_from_networkmanager; /* a comment mentions NetworkManager */
 };
 

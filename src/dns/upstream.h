@@ -39,7 +39,7 @@ struct forward_route {
     uint32_t fallback;             /* servers that replace `servers` while all of those forward back to this server */
     /* 1 if another cluster serves this subdomain. Queries to it have RD clear and time out after one second. */
     uint32_t is_cluster;
-    uint32_t is_ordered; /* 1 to prefer the first working server instead of the fastest. */
+    uint32_t is_ordered; /* 1 to begin every query at the first server instead of the fastest. */
     uint32_t is_live;    /* 1 to forward every query, and to use the cache only while no server responds. */
 };
 

@@ -8,6 +8,7 @@
  *     bit 4   the upstream is a remote cluster that is queried for failover
  *     bit 5   the name is local and delegated, so the response comes from the delegated server
  *     bit 6   the name is a local alias of ftp.example, so the response is appended to a CNAME
+ *     bit 7   the default route is ordered, and has a spare
  *
  * Each waiting client must get exactly one response that contains its original question. So must later clients, whether
  * or not the response was cached. No response may have a TTL above a day, or a record for the local name x.example. */
@@ -144,7 +145,7 @@ static bool send_query(struct forward *f, const struct fixture *w, bool is_tcp, 
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct forward_options o = {.table.n_servers = 1,
+    struct forward_options o = {.table.n_servers = 2,
                                 .table.n_routes = 1,
                                 .timeout_ms = 4000,
                                 .tries = 2,
@@ -168,6 +169,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     w.is_cluster = (data[0] & 16) != 0;
     w.is_delegated = !w.is_cluster && (data[0] & 32) != 0;
     w.is_alias = !w.is_cluster && (data[0] & 64) != 0;
+    if ((data[0] & 128) != 0)
+        o.table.routes[0] = (struct forward_route){.domain = {.len = 1}, .servers = 3, .is_ordered = true};
     if ((data[0] & 24) != 0)
         o.table.routes[0] = (struct forward_route){
             .domain = example, .remote_domain = example, .number = 1, .servers = 1, .is_cluster = w.is_cluster};

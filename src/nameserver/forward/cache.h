@@ -2,8 +2,7 @@
  * own cache, so there are no locks. At the memory limit, old entries are evicted, first those without a hit.
  *
  * The key is the case-insensitive question plus the query's flags and EDNS state, so responses with and without DNSSEC
- * records are separate. TTLs count down, and addresses rotate with each hit. Failures are cached briefly, even if
- * response caching is disabled.
+ * records are separate. TTLs count down, and addresses rotate with each hit. Failures are cached briefly.
  *
  * The response to a query with is_live expires at once, so it is only ever served stale. It then serves clients with
  * and without EDNS. */
@@ -25,7 +24,7 @@ struct forward_cached {
 struct forward_cache *forward_cache_new(uint64_t key);
 void forward_cache_free(struct forward_cache *c); /* Accepts NULL. */
 /* Empties the cache and sets its size limit and how long responses may be served after they expire. For a live
- * query, a `stale_ms` of 0 means a day. */
+ * query, a `stale_ms` of 0 means a day. If `bytes` is 0, it keeps no failures, and responses only to live queries. */
 void forward_cache_reset(struct forward_cache *c, size_t bytes, uint64_t stale_ms);
 
 /* Starts to remove the responses that concern the lower-case `domain` or a name below it: as the query name, as the

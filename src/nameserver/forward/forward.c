@@ -184,10 +184,13 @@ void forward_waiter_leave(struct forward *f, struct forward_waiter *w, bool shou
     }
 }
 
+/* A TCP client closes its connection before it repeats a query. That must not start the first upstream's turn again. */
 void forward_cancel(struct forward *f, uint32_t waiter)
 {
-    forward_waiter_leave(f, &f->waiters[waiter], false);
-    forward_waiter_free(f, &f->waiters[waiter]);
+    struct forward_waiter *w = &f->waiters[waiter];
+    bool may_be_repeated = w->inflight != NULL && forward_inflight_is_ordered(w->inflight);
+    forward_waiter_leave(f, w, may_be_repeated);
+    forward_waiter_free(f, w);
 }
 
 void forward_adapt_remote(struct forward *f, const struct forward_route *route, uint8_t *packet, size_t len)
@@ -362,7 +365,7 @@ static uint32_t timeout_for(const struct forward *f, const struct forward_query 
         timeout_ms = MIN(timeout_ms, CLUSTER_MS);
     if (forward_cache_has_stale(f->cache, query, now_ms))
         timeout_ms = MIN(timeout_ms, route->is_live ? LIVE_WAIT_MS : STALE_WAIT_MS);
-    else if (route->is_live && forward_servers_are_silent(f, route->servers, false, now_ms))
+    else if (route->is_live && forward_servers_are_silent(f, route->servers, now_ms))
         timeout_ms = MIN(timeout_ms, LIVE_WAIT_MS);
     return timeout_ms;
 }
@@ -397,6 +400,7 @@ void forward_waiter_join(struct forward *f, struct forward_waiter *w, const stru
     } else {
         counter_add(&f->counters.coalesced, 1);
         w->inflight->is_coalesced = true;
+        forward_attempt_joined(f, w, now_ms);
     }
     list_push(&w->inflight->waiters, &w->link);
 }
@@ -543,8 +547,6 @@ void forward_free(struct forward *f)
 {
     if (f == NULL)
         return;
-    for (uint32_t i = 0; i < f->n_pool_used; i++)
-        free(f->pool[i].deferred);
     forward_cache_free(f->cache);
     map_fini(&f->inflight);
     map_fini(&f->attempts);

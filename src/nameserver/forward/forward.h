@@ -36,12 +36,13 @@ struct forward_options {
     struct forward_table table;
     /* The lower-case subdomain under which other clusters see this one, one label below a local domain; or empty. */
     struct dns_name own_subdomain;
-    uint32_t timeout_ms; /* Total timeout of a query, including retries. */
-    uint32_t tries;      /* Attempts per query, at most FORWARD_TRIES_MAX. */
+    uint32_t timeout_ms;  /* Total timeout of a query, including retries. */
+    uint32_t tries;       /* Attempts per query, or turns on an ordered route; at most FORWARD_TRIES_MAX. */
+    uint32_t turn_max_ms; /* If not 0, an ordered route asks the next upstream after this time at the latest. */
     bool has_random_case;
     bool has_several_sources; /* The clients also ask name servers that are not among the upstreams. */
     uint32_t udp_sockets;     /* UDP sockets, beyond a few per upstream, that may be open before queries share them. */
-    size_t cache_bytes;       /* Size of the response cache; 0 disables it. */
+    size_t cache_bytes;       /* Size of the response cache; see forward_cache_reset. */
     uint64_t stale_ms;        /* How long after expiry a cached response may be served if the upstreams fail. */
     /* Identifies this process in forwarding loop probes, and is visible to upstreams. 0 disables loop detection. */
     uint64_t loop_token;

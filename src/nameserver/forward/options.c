@@ -240,17 +240,20 @@ static const struct option options[] = {
          "resolver can be abused for attacks. The keyword local means this host and its directly connected networks."},
     {"forward", "timeout", &option_duration, AT(timeout_ms), .value = "4s", .min = 100 * MS, .max = 60 * SECOND,
      .help = "Total time allowed for a forwarded query, including all retries. "
-             "After this time the client receives SERVFAIL."},
+             "After this time the client receives SERVFAIL. If the upstreams are used in order, the first gets up to "
+             "three quarters of it."},
     {"forward", "tries", &option_count, AT(tries), .value = "4", .min = 1, .max = 8,
      .help = "Maximum number of attempts for a forwarded query within the timeout. Each retry goes to the next "
-             "upstream, returning to the first after the last."},
+             "upstream, returning to the first after the last. If the upstreams are used in order, an attempt sends "
+             "the query up to this many times, but at most four."},
     {"forward", "random_case", &option_yesno, AT(has_random_case), .value = "no",
      .help = "Whether to randomize the letter case of forwarded query names (DNS 0x20), which makes spoofing harder. "
              "Responses from upstreams that do not preserve the case are then dropped."},
     {"forward", "cache", &option_size, AT(cache), .value = "8m", .max = 1024 * MIB,
      .help = "Size of each worker thread's cache of upstream responses, in bytes. Entries expire with their TTL, the "
              "least recently used are evicted first, and popular entries are prefetched before they expire. "
-             "0 disables the cache."},
+             "0 disables the cache, and with it the rotation of addresses and the caching of failures. Sections with "
+             "live keep their stale responses."},
     {"forward", "serve_stale", &option_duration, AT(serve_stale_ms), .value = "0", .max = 7 * DAY, .sample = "1d",
      .help = "Time after its expiry for which a cached response may still be served, marked as stale, if no upstream "
              "responds. 0 disables stale responses, except in a section with live."},

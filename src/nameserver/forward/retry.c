@@ -4,19 +4,17 @@
  * upstreams doubles the timeout, until `tries` attempts are used or the deadline passes. SERVFAIL, REFUSED, FORMERR and
  * NOTIMP cause an immediate retry on the next upstream, if any; the last response is passed on.
  *
- * On an ordered route, the first upstream is preferred and the later ones are spares. A spare may not know internal
- * names, so its negative response is deferred while a preferred upstream can still respond.
+ * On an ordered route, the later upstreams are spares, which may not know internal names. Every query therefore begins
+ * at the first, as in a stub resolver. The next one gets its *turn* after an error, when the client repeats its query,
+ * or at turn_end_ms.
  *
  * To spoof a response, an attacker must guess the random ID and source port (upstream.c). A socket is closed when it
  * receives too many unmatched packets that are neither late responses nor duplicates. Its queries are retried over TCP,
  * or on another port if TCP is refused. A flood thus gets about UNMATCHED_MAX guesses instead of 65536. */
 #include "nameserver/forward/retry.h"
 
-#include <stdlib.h>
-
 #include "base/hash.h"
 #include "base/minmax.h"
-#include "base/xalloc.h"
 #include "nameserver/forward/chain.h"
 #include "nameserver/forward/delegation.h"
 #include "nameserver/forward/inflight.h"
@@ -27,7 +25,9 @@
 
 #define UNMATCHED_MAX 16
 #define BUSY_MS       50   /* Retry delay while no TCP socket is free. */
-#define ORDERED_MS    1000 /* How long a preferred upstream may take before the next one is queried. */
+#define TURN_SENDS    4    /* How often a query is sent in a full turn, if `tries` allows. */
+#define TURN_MIN_MS   200  /* The turn of a silent upstream. Copies of a query within this time are no repetition. */
+#define REPEAT_SEARCH 16   /* Waiters that are examined for an earlier copy of a client's query. */
 #define SPARE_MS      5000 /* How long the response of a spare is cached. */
 #define ID_ATTEMPTS   16   /* Attempts to pick an unused query ID. At most a few thousand of 65536 are in use. */
 
@@ -75,8 +75,18 @@ void forward_attempts_close(struct forward *f, struct forward_inflight *inflight
     for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
         if (inflight->attempts[i].is_open)
             attempt_close(f, &inflight->attempts[i], false);
-    free(inflight->deferred);
-    inflight->deferred = NULL;
+}
+
+/* Closes the query's attempts at one upstream that were sent at `since_ms` or later, except on the socket `spared`. */
+static void close_attempts_at(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint64_t since_ms,
+                              uint32_t spared)
+{
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++) {
+        struct forward_attempt *attempt = &inflight->attempts[i];
+        bool is_pending = attempt->is_open && attempt->server == server;
+        if (is_pending && attempt->sent_ms >= since_ms && attempt->sock != spared)
+            attempt_close(f, attempt, false);
+    }
 }
 
 /* ── sending ── */
@@ -173,13 +183,14 @@ static void count_attempt(struct forward *f, const struct forward_attempt *attem
     struct forward_socket *socket = &f->sockets[attempt->sock];
     struct forward_upstream *upstream = &f->upstreams[attempt->server];
     counter_add(&f->counters.sent, 1);
-    if (upstream->waiting_since_ms[socket->is_tcp] == 0)
-        upstream->waiting_since_ms[socket->is_tcp] = attempt->sent_ms;
     if (socket->is_tcp) {
         socket->bucket = attempt->inflight->bucket;
         f->tcp_usage[socket->bucket]++;
     } else {
         upstream->sent_ms = attempt->sent_ms;
+        bool is_probe = attempt->inflight->route == &f->probe_route; /* A healthy upstream may ignore such a name. */
+        if (upstream->waiting_since_ms == 0 && !is_probe)
+            upstream->waiting_since_ms = attempt->sent_ms;
     }
 }
 
@@ -217,12 +228,16 @@ static bool send_attempt(struct forward *f, struct forward_inflight *inflight, u
     return true;
 }
 
-/* Returns true if an open attempt is still within its retransmission timeout. */
-static bool has_unexpired_attempt(const struct forward_inflight *inflight)
+/* Returns true if an open attempt is still within its retransmission timeout or, on an ordered route, has the turn. */
+static bool has_current_attempt(const struct forward_inflight *inflight)
 {
-    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
-        if (inflight->attempts[i].is_open && !inflight->attempts[i].is_timed_out)
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++) {
+        const struct forward_attempt *attempt = &inflight->attempts[i];
+        if (!attempt->is_open)
+            continue;
+        if (inflight->route->is_ordered ? attempt->server == inflight->turn : !attempt->is_timed_out)
             return true;
+    }
     return false;
 }
 
@@ -243,48 +258,43 @@ static uint8_t take_next_server(const struct forward *f, struct forward_inflight
     }
     uint8_t server;
     if (inflight->route->is_ordered)
-        server = forward_server_first(f, inflight->untried, forward_inflight_uses_tcp(inflight));
+        server = (uint8_t)__builtin_ctz(inflight->untried);
     else
         server = forward_server_best(f, inflight->untried, forward_inflight_uses_tcp(inflight));
     inflight->untried &= ~forward_server_bit(server);
     return server;
 }
 
-/* Returns the bit mask of all upstreams whose index is lower than `server`. */
-static uint32_t servers_before(uint8_t server)
+/* Duplicates the first attempt to an idle upstream whose health is due for a recheck, if there is one. */
+static void recheck_idle_server(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
 {
-    return forward_server_bit(server) - 1;
-}
-
-/* Returns the bit mask of the untried upstreams from `server` onwards if the route is ordered (its upstreams are tried
- * in their configured order, and the later ones are spares). Returns 0 for other routes. */
-static uint32_t spares_after(const struct forward_inflight *inflight, uint8_t server)
-{
-    if (!inflight->route->is_ordered)
-        return 0;
-    return inflight->untried & ~servers_before(server);
-}
-
-/* Duplicates the attempt at `server` to an idle upstream whose health is due for a recheck, if there is one. On an
- * ordered route, the upstreams after `server` are spares that may not know the name, so they are excluded. */
-static void recheck_idle_server(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint64_t now_ms)
-{
-    int due = forward_server_to_recheck(f, inflight->untried & ~spares_after(inflight, server), now_ms);
+    int due = forward_server_to_recheck(f, inflight->untried, now_ms);
     if (due >= 0)
         send_attempt(f, inflight, (uint8_t)due, now_ms);
 }
 
-/* Returns how long to wait for `server` before the next attempt: its retransmission timeout or, if an ordered route has
- * later upstreams to try, a quarter of the query timeout up to ORDERED_MS. The time doubles with each round over the
- * upstreams. */
-static uint64_t retry_delay_ms(const struct forward *f, const struct forward_inflight *inflight, uint8_t server)
+/* Returns when the turn passes on by itself. The spares share the time that the first upstream has left, so that the
+ * last one is reached too. An upstream that has long been silent gets only enough time to show that it has returned. */
+static uint64_t turn_end_ms(const struct forward *f, const struct forward_inflight *inflight)
 {
-    uint64_t delay_ms;
-    if (spares_after(inflight, server) != 0)
-        delay_ms = MIN(f->options.timeout_ms / 4, ORDERED_MS);
-    else
-        delay_ms = forward_server_rto_ms(f, server);
-    return delay_ms << inflight->round;
+    uint64_t start_ms = inflight->turn_started_ms;
+    uint64_t length_ms = forward_patience_ms(f);
+    if (f->options.turn_max_ms != 0)
+        length_ms = MIN(length_ms, f->options.turn_max_ms);
+    if (inflight->untried == 0)
+        return start_ms + length_ms;
+    uint64_t share_ms = (inflight->deadline_ms - start_ms) / (1 + (uint64_t)__builtin_popcount(inflight->untried));
+    if (inflight->n_attempts > 1)
+        length_ms = MIN(length_ms, share_ms);
+    uint64_t silent_ms = forward_server_silent_at_ms(f, inflight->turn);
+    return MIN(start_ms + length_ms, MAX(silent_ms, start_ms + TURN_MIN_MS));
+}
+
+/* Returns when the query is next sent within the turn, or else when that ends. */
+static uint64_t turn_timer_ms(const struct forward *f, const struct forward_inflight *inflight, uint64_t now_ms)
+{
+    uint64_t interval_ms = forward_patience_ms(f) / MIN(f->options.tries, TURN_SENDS) + 1;
+    return MIN(now_ms + interval_ms, turn_end_ms(f, inflight));
 }
 
 /* Tries upstreams until an attempt is sent or none is left. Returns when the query's timer should fire: at the next
@@ -303,9 +313,14 @@ static uint64_t send_next_attempt(struct forward *f, struct forward_inflight *in
         inflight->n_attempts++;
         if (!send_attempt(f, inflight, server, now_ms))
             continue;
+        if (inflight->route->is_ordered) {
+            inflight->turn = server;
+            inflight->turn_started_ms = now_ms;
+            return turn_timer_ms(f, inflight, now_ms);
+        }
         if (inflight->n_attempts == 1)
-            recheck_idle_server(f, inflight, server, now_ms);
-        return now_ms + retry_delay_ms(f, inflight, server);
+            recheck_idle_server(f, inflight, now_ms);
+        return now_ms + ((uint64_t)forward_server_rto_ms(f, server) << inflight->round);
     }
     /* Wait for the earlier attempts. Without any, fail at once. */
     return has_open ? inflight->deadline_ms : now_ms;
@@ -315,6 +330,27 @@ void forward_attempt_next(struct forward *f, struct forward_inflight *inflight, 
 {
     uint64_t next_ms = send_next_attempt(f, inflight, now_ms);
     wheel_arm(&f->wheel, &inflight->timer, MIN(next_ms, inflight->deadline_ms));
+}
+
+/* Returns true if the client of `w` has sent the query before. Only the ID shows that: stub resolvers and Docker change
+ * their port, and with the name server also their address. */
+static bool is_repetition(const struct forward_waiter *w)
+{
+    unsigned n_examined = 0;
+    LIST_FOR_EACH (const struct forward_waiter, earlier, &w->inflight->waiters, link) {
+        if (earlier->id == w->id)
+            return w->started_ms >= earlier->started_ms + TURN_MIN_MS;
+        if (++n_examined == REPEAT_SEARCH)
+            break;
+    }
+    return false;
+}
+
+void forward_attempt_joined(struct forward *f, const struct forward_waiter *w, uint64_t now_ms)
+{
+    struct forward_inflight *inflight = w->inflight;
+    if (forward_inflight_is_ordered(inflight) && now_ms >= inflight->turn_started_ms + TURN_MIN_MS && is_repetition(w))
+        forward_attempt_next(f, inflight, now_ms);
 }
 
 /* Caches the response to a query, unless a flush has happened since it began. A spare's response expires soon. */
@@ -327,30 +363,6 @@ static void cache_response(struct forward *f, const struct forward_inflight *inf
     forward_cache_put(f->cache, &inflight->query, packet, len, is_partial, now_ms);
     if (is_spare)
         forward_cache_expire(f->cache, &inflight->query, now_ms + SPARE_MS);
-}
-
-/* Ends a query with the negative response that a spare (a later upstream of an ordered route) has sent, and caches it
- * briefly. If a preferred upstream has not responded to a coalesced query, probes for a forwarding loop. */
-static void complete_with_deferred(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
-{
-    uint32_t servers = inflight->servers; /* forward_complete releases the query and its deferred response. */
-    bool needs_probe = inflight->is_coalesced && has_open_attempt(inflight);
-    counter_add(&f->counters.answered, 1);
-    cache_response(f, inflight, inflight->deferred, inflight->deferred_len, true, now_ms);
-    memcpy(f->scratch, inflight->deferred, inflight->deferred_len);
-    forward_complete(f, inflight, f->scratch, inflight->deferred_len, now_ms);
-    if (needs_probe)
-        forward_loop_probe(f, servers, now_ms);
-}
-
-/* Ends a query whose remaining upstreams have failed. The waiters get a stale cached response if there is one, else the
- * deferred negative response of a spare upstream, and else SERVFAIL with `ede`. */
-static void give_up(struct forward *f, struct forward_inflight *inflight, int ede, uint64_t now_ms)
-{
-    if (inflight->deferred == NULL || forward_cache_has_stale(f->cache, &inflight->query, now_ms))
-        forward_fail(f, inflight, ede, now_ms);
-    else
-        complete_with_deferred(f, inflight, now_ms);
 }
 
 /* Marks the attempts whose retransmission timeout has passed, and charges each to its upstream once. */
@@ -378,6 +390,21 @@ static void suspect_loop(struct forward *f, const struct forward_inflight *infli
         forward_loop_probe_replaceable(f, inflight->servers, now_ms);
 }
 
+/* Sends the query again to the upstream that has the turn, or passes the turn on. That upstream may have sent the query
+ * back to this server. A spare would hide such a loop, because the query does not fail. */
+static void continue_turn(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
+{
+    if (inflight->is_coalesced && inflight->untried != 0)
+        forward_loop_probe(f, forward_server_bit(inflight->turn), now_ms);
+    if (now_ms >= turn_end_ms(f, inflight)) {
+        forward_attempt_next(f, inflight, now_ms);
+        return;
+    }
+    if (!forward_inflight_uses_tcp(inflight))
+        send_attempt(f, inflight, inflight->turn, now_ms);
+    wheel_arm(&f->wheel, &inflight->timer, MIN(turn_timer_ms(f, inflight, now_ms), inflight->deadline_ms));
+}
+
 void forward_attempt_timeout(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
 {
     mark_timed_out(f, inflight, now_ms);
@@ -385,12 +412,12 @@ void forward_attempt_timeout(struct forward *f, struct forward_inflight *infligh
     bool has_open = has_open_attempt(inflight);
     bool is_exhausted = inflight->n_attempts >= f->options.tries && !has_open;
     bool has_failed = now_ms >= inflight->deadline_ms || is_exhausted || inflight->servers == 0;
-    if (!has_failed)
-        forward_attempt_next(f, inflight, now_ms);
-    else if (has_open)
-        give_up(f, inflight, EDE_NO_REACHABLE_AUTHORITY, now_ms);
+    if (has_failed)
+        forward_fail(f, inflight, has_open ? EDE_NO_REACHABLE_AUTHORITY : EDE_NETWORK_ERROR, now_ms);
+    else if (inflight->route->is_ordered && has_current_attempt(inflight))
+        continue_turn(f, inflight, now_ms);
     else
-        give_up(f, inflight, EDE_NETWORK_ERROR, now_ms);
+        forward_attempt_next(f, inflight, now_ms);
 }
 
 /* ── responses ── */
@@ -494,46 +521,6 @@ static uint8_t *rewrite_response(struct forward *f, const struct forward_infligh
     return f->scratch;
 }
 
-/* Returns true if the route is ordered, and an upstream that is listed before `server` can still respond to the query:
- * it is untried or has an open attempt, and has not been down for long. */
-static bool awaits_preferred(const struct forward *f, const struct forward_inflight *inflight, uint8_t server,
-                             uint64_t now_ms)
-{
-    if (!inflight->route->is_ordered)
-        return false;
-    uint32_t pending = inflight->untried;
-    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
-        if (inflight->attempts[i].is_open)
-            pending |= forward_server_bit(inflight->attempts[i].server);
-    for (uint8_t i = 0; i < server; i++) {
-        bool is_pending = (pending & forward_server_bit(i)) != 0;
-        if (is_pending && !forward_server_is_long_down(f, i, forward_inflight_uses_tcp(inflight), now_ms))
-            return true;
-    }
-    return false;
-}
-
-/* Returns true for a response that is not truncated, and is NXDOMAIN or has no records. */
-static bool is_negative(const uint8_t *packet, size_t len)
-{
-    if (forward_is_truncated(packet))
-        return false;
-    return dns_rcode(packet) == DNS_NXDOMAIN || !forward_has_records(packet, len);
-}
-
-/* Keeps a copy of the negative response of upstream `spare` as a last resort, and continues the query with only the
- * upstreams that are listed before it. */
-static void defer_response(struct forward *f, struct forward_inflight *inflight, uint8_t spare, const uint8_t *packet,
-                           size_t len, uint64_t now_ms)
-{
-    inflight->deferred = xrealloc(inflight->deferred, len);
-    memcpy(inflight->deferred, packet, len);
-    inflight->deferred_len = (uint16_t)len;
-    inflight->servers &= servers_before(spare);
-    inflight->untried &= inflight->servers;
-    forward_attempt_next(f, inflight, now_ms);
-}
-
 /* Records, for each attempt that is still open, that another upstream was faster. */
 static void end_race(struct forward *f, const struct forward_inflight *inflight, uint64_t now_ms)
 {
@@ -542,28 +529,11 @@ static void end_race(struct forward *f, const struct forward_inflight *inflight,
             forward_server_lost_race(f, &inflight->attempts[i], now_ms);
 }
 
-/* Blames the upstreams that have timed out on a query to which another one has a usable response. */
-static void blame_timed_out_servers(struct forward *f, const struct forward_inflight *inflight)
-{
-    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++) {
-        const struct forward_attempt *attempt = &inflight->attempts[i];
-        if (attempt->is_open && attempt->is_timed_out)
-            f->upstreams[attempt->server].is_at_fault = true;
-    }
-}
-
-/* Ends the query with a usable response from `server`, and caches it. A spare (a later upstream of an ordered route)
- * may not know internal names, so its response is cached only briefly, and a negative one is deferred while an earlier
- * upstream can still respond. */
+/* Ends the query with a usable response from `server`, and caches it. */
 static void handle_usable(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
                           size_t len, uint64_t now_ms)
 {
     forward_loop_mark_usable(f, &inflight->query, server);
-    blame_timed_out_servers(f, inflight);
-    if (awaits_preferred(f, inflight, server, now_ms) && is_negative(packet, len)) {
-        defer_response(f, inflight, server, packet, len, now_ms);
-        return;
-    }
     end_race(f, inflight, now_ms);
     counter_add(&f->counters.answered, 1);
     bool is_spare = inflight->route->is_ordered && server != __builtin_ctz(inflight->servers);
@@ -572,8 +542,8 @@ static void handle_usable(struct forward *f, struct forward_inflight *inflight, 
 }
 
 /* Handles an error response, such as SERVFAIL, from `server`. Waits for another attempt or retries if it can. Otherwise
- * ends the query with a stale or deferred response, or else passes on the error, which is cached as a failure if it has
- * no answer records. */
+ * ends the query with a stale response, or else passes on the error, which is cached as a failure if it has no answer
+ * records. */
 static void handle_error(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
                          size_t len, uint64_t now_ms)
 {
@@ -583,16 +553,16 @@ static void handle_error(struct forward *f, struct forward_inflight *inflight, u
         send_attempt(f, inflight, server, now_ms);
     }
     suspect_loop(f, inflight, now_ms);
-    if (has_unexpired_attempt(inflight))
+    if (has_current_attempt(inflight))
         return;
     bool can_retry = inflight->untried != 0 && inflight->n_attempts < f->options.tries;
-    if (can_retry || awaits_preferred(f, inflight, server, now_ms)) {
+    if (can_retry || (inflight->route->is_ordered && has_open_attempt(inflight))) {
         forward_attempt_next(f, inflight, now_ms);
         return;
     }
     end_race(f, inflight, now_ms);
-    if (inflight->deferred != NULL || forward_cache_has_stale(f->cache, &inflight->query, now_ms)) {
-        give_up(f, inflight, FORWARD_NO_EDE, now_ms);
+    if (forward_cache_has_stale(f->cache, &inflight->query, now_ms)) {
+        forward_fail(f, inflight, FORWARD_NO_EDE, now_ms);
         return;
     }
     counter_add(&f->counters.answered, 1);
@@ -627,6 +597,9 @@ void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t l
     }
     struct forward_inflight *inflight = attempt->inflight;
     uint8_t server = attempt->server;
+    bool has_alternative = inflight->route->is_ordered && inflight->servers != forward_server_bit(server);
+    if (has_alternative && forward_is_lame(packet))
+        dns_set_flags(packet, DNS_REFUSED);
     if (forward_is_bare_error(packet, len)) { /* Clients need the question. */
         len = forward_write_error(&inflight->query, dns_rcode(packet), FORWARD_NO_EDE, f->scratch);
         packet = f->scratch;
@@ -638,6 +611,8 @@ void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t l
     bool is_error = forward_is_server_error(dns_rcode(packet));
     forward_server_responded(f, attempt, is_error ? dns_rcode(packet) : 0, now_ms);
     attempt_close(f, attempt, true);
+    if (is_error && inflight->route->is_ordered) /* Only an earlier copy may still succeed. */
+        close_attempts_at(f, inflight, server, attempt->sent_ms, FORWARD_NO_SOCKET);
     if (is_error)
         handle_error(f, inflight, server, packet, len, now_ms);
     else
@@ -653,19 +628,10 @@ static bool are_all_probes(const struct forward *f, const struct list *attempts)
     return !list_is_empty(attempts);
 }
 
-/* Ends the earlier attempts of the same query at the same upstream, on other sockets. */
-static void close_earlier_attempts(struct forward *f, const struct forward_attempt *failed)
-{
-    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++) {
-        struct forward_attempt *other = &failed->inflight->attempts[i];
-        if (other->is_open && other->server == failed->server && other->sock != failed->sock)
-            attempt_close(f, other, false);
-    }
-}
-
 void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
 {
     struct forward_socket *socket = &f->sockets[sock];
+    struct forward_upstream *upstream = &f->upstreams[socket->server];
     struct list attempts;
     forward_socket_deactivate(f, sock);
     list_init(&attempts);
@@ -673,20 +639,22 @@ void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
     if (!socket->is_tcp) { /* Many firewalls block TCP, so only UDP failures affect the upstream's health. */
         /* A VPN's resolver is often probed just before it starts. That must not make it miss the first client. */
         if (!are_all_probes(f, &attempts))
-            f->upstreams[socket->server].unreachable_ms = now_ms;
-        if (!list_is_empty(&attempts)) {
+            upstream->unreachable_ms = now_ms;
+        if (!list_is_empty(&attempts))
             forward_server_timed_out(f, socket->server, now_ms, now_ms);
-            f->upstreams[socket->server].is_at_fault = true;
-        }
     }
     LIST_WHILE_FIRST (struct forward_attempt, attempt, &attempts, link) {
         counter_add(&f->counters.unreachable, 1);
         attempt_remove(f, attempt);
+        /* A closed port begins no silence, so an upstream that is about to start may be slow at first. It ends none
+         * either, because hosts limit the rate of their ICMP errors. */
+        if (upstream->waiting_since_ms == attempt->sent_ms)
+            upstream->waiting_since_ms = 0;
         if (socket->is_tcp) /* If TCP was forced, return to UDP, on a port that the attacker has not found. */
             attempt->inflight->force_tcp = false;
         else /* An upstream that has stopped will not answer what it had received before. */
-            close_earlier_attempts(f, attempt);
-        if (!has_unexpired_attempt(attempt->inflight))
+            close_attempts_at(f, attempt->inflight, attempt->server, 0, sock);
+        if (!has_current_attempt(attempt->inflight))
             forward_attempt_next(f, attempt->inflight, now_ms);
     }
     forward_socket_retire(f, sock);

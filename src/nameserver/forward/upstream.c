@@ -17,6 +17,7 @@
 #define ERRORS_MAX      20
 #define SKIP_MS         100 /* An unreachable upstream is skipped this long after SKIP_AFTER consecutive failures. */
 #define SKIP_AFTER      4
+#define SILENT_MS       3000
 #define RTO_INITIAL_MS  400 /* Retransmission timeout for an upstream that has never responded. */
 #define RTO_MIN_MS      200 /* Allows time for the upstream to recurse. */
 #define RTO_MAX_MS      1000
@@ -51,10 +52,8 @@ void forward_server_assign(struct forward *f, size_t slot, const struct forward_
     atomic_store_explicit(&upstream->timeouts, 0, memory_order_relaxed);
     atomic_store_explicit(&upstream->errors, 0, memory_order_relaxed);
     upstream->deviation_us = upstream->tcp_timeouts = 0;
-    upstream->is_at_fault = false;
     upstream->tried_ms = upstream->sent_ms = upstream->observed_ms = 0;
-    upstream->unreachable_ms = upstream->probed_ms = 0;
-    upstream->waiting_since_ms[false] = upstream->waiting_since_ms[true] = 0;
+    upstream->unreachable_ms = upstream->probed_ms = upstream->waiting_since_ms = 0;
     for (size_t k = 0; k < FORWARD_UDP_SOCKETS; k++)
         upstream->sockets[k] = FORWARD_NO_SOCKET;
 }
@@ -104,39 +103,20 @@ bool forward_servers_are_down(const struct forward *f, uint32_t servers, bool is
     return sum > 1;
 }
 
-/* Returns true if an ordered route passes over the upstream. Timeouts alone do not suffice: names in a broken zone
- * cause them at every upstream, and would send the queries for internal names to a spare. */
-static bool is_passed_over(const struct forward *f, uint8_t server, bool is_tcp)
+bool forward_servers_are_silent(const struct forward *f, uint32_t servers, uint64_t now_ms)
 {
-    return f->upstreams[server].is_at_fault && forward_servers_are_down(f, forward_server_bit(server), is_tcp);
-}
-
-bool forward_servers_are_silent(const struct forward *f, uint32_t servers, bool is_tcp, uint64_t now_ms)
-{
-    if (!forward_servers_are_down(f, servers, is_tcp))
+    if (!forward_servers_are_down(f, servers, false))
         return false;
-    for (; servers != 0; servers &= servers - 1) {
-        uint64_t waited_ms = now_ms - f->upstreams[__builtin_ctz(servers)].waiting_since_ms[is_tcp];
-        if (waited_ms < f->options.timeout_ms / 4 * 3)
+    for (; servers != 0; servers &= servers - 1)
+        if (now_ms - f->upstreams[__builtin_ctz(servers)].waiting_since_ms < SILENT_MS)
             return false;
-    }
     return true;
 }
 
-bool forward_server_is_long_down(const struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms)
+uint64_t forward_server_silent_at_ms(const struct forward *f, uint8_t server)
 {
-    return f->upstreams[server].is_at_fault &&
-           forward_servers_are_silent(f, forward_server_bit(server), is_tcp, now_ms);
-}
-
-uint8_t forward_server_first(const struct forward *f, uint32_t servers, bool is_tcp)
-{
-    for (uint32_t rest = servers; rest != 0; rest &= rest - 1) {
-        uint8_t server = (uint8_t)__builtin_ctz(rest);
-        if (!is_passed_over(f, server, is_tcp))
-            return server;
-    }
-    return forward_server_best(f, servers, is_tcp);
+    uint64_t since_ms = f->upstreams[server].waiting_since_ms;
+    return since_ms == 0 ? UINT64_MAX : since_ms + forward_patience_ms(f);
 }
 
 uint64_t forward_servers_idle_ms(const struct forward *f, uint32_t servers, uint64_t now_ms)
@@ -217,9 +197,7 @@ void forward_server_responded(struct forward *f, const struct forward_attempt *a
     atomic_store_explicit(&upstream->rcode, error, memory_order_relaxed);
     atomic_store_explicit(&upstream->timeouts, 0, memory_order_relaxed);
     upstream->observed_ms = now_ms;
-    upstream->waiting_since_ms[is_tcp] = 0;
-    if (is_tcp || upstream->tcp_timeouts == 0) /* A response over UDP does not show that TCP works. */
-        upstream->is_at_fault = false;
+    upstream->waiting_since_ms = 0;
     if (is_tcp)
         upstream->tcp_timeouts = 0;
     else
@@ -250,9 +228,7 @@ void forward_server_late_response(struct forward *f, uint8_t server, uint64_t no
     struct forward_upstream *upstream = &f->upstreams[server];
     atomic_store_explicit(&upstream->timeouts, 0, memory_order_relaxed);
     upstream->observed_ms = now_ms;
-    upstream->waiting_since_ms[false] = 0;
-    if (upstream->tcp_timeouts == 0)
-        upstream->is_at_fault = false;
+    upstream->waiting_since_ms = 0;
     if (load_rtt(upstream) == 0)
         update_rtt(upstream, now_ms - upstream->sent_ms);
 }
@@ -317,10 +293,14 @@ void forward_socket_retire(struct forward *f, uint32_t sock)
 }
 
 /* Returns true if the next query must use this active socket, because replacing it would keep too many open, or exceed
- * the rate of new ones. */
+ * the rate of new ones. A silent upstream keeps its sockets long enough for a late response, which ends the silence. */
 static bool must_share(const struct forward *f, uint16_t sock, uint64_t now_ms)
 {
-    if (list_is_empty(&f->sockets[sock].attempts))
+    const struct forward_socket *socket = &f->sockets[sock];
+    bool is_silent = now_ms >= forward_server_silent_at_ms(f, socket->server);
+    if (is_silent && now_ms < socket->opened_ms + forward_patience_ms(f))
+        return true;
+    if (list_is_empty(&socket->attempts))
         return false;
     return f->n_inactive_udp >= f->options.udp_sockets || f->sockets_earned_ms >= now_ms + SOCKET_BURST;
 }

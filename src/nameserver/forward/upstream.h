@@ -8,8 +8,6 @@
 /* Puts a server of unknown health into a slot that has no open attempts. Closes the sockets of the slot's previous
  * server. */
 void forward_server_assign(struct forward *f, size_t slot, const struct forward_server *server);
-/* Returns the first of `servers` that is not both down and at fault, or else the best one. */
-uint8_t forward_server_first(const struct forward *f, uint32_t servers, bool is_tcp);
 /* Returns the upstream that is expected to respond fastest. The bit mask `servers` must not be 0. */
 uint8_t forward_server_best(const struct forward *f, uint32_t servers, bool is_tcp);
 /* Returns one of `servers` that has been idle so long that it should receive a duplicate of the query to update its
@@ -21,11 +19,11 @@ uint32_t forward_server_rto_ms(const struct forward *f, uint8_t server);
 bool forward_server_is_reachable(const struct forward *f, uint8_t server, uint64_t now_ms);
 /* Returns true if all of `servers` are timing out, so that clients should not wait for them. */
 bool forward_servers_are_down(const struct forward *f, uint32_t servers, bool is_tcp);
-/* Returns true if all of `servers` are down and have not responded for three quarters of the query timeout, so that
- * they are not merely slow. */
-bool forward_servers_are_silent(const struct forward *f, uint32_t servers, bool is_tcp, uint64_t now_ms);
-/* Returns true if the upstream is silent in that sense, and at fault. */
-bool forward_server_is_long_down(const struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms);
+/* Returns true if all of `servers` are down and have not responded for 3 s, so that they are not merely slow. */
+bool forward_servers_are_silent(const struct forward *f, uint32_t servers, uint64_t now_ms);
+/* Returns when the upstream will have left all queries unanswered for forward_patience_ms, which may be in the past, or
+ * UINT64_MAX if it owes no response. Only UDP queries count, because a late response over TCP is never read. */
+uint64_t forward_server_silent_at_ms(const struct forward *f, uint8_t server);
 /* Returns the time since any of `servers` was last queried. */
 uint64_t forward_servers_idle_ms(const struct forward *f, uint32_t servers, uint64_t now_ms);
 /* Records a response in the upstream's health. `error` is the error RCODE, or 0 for a usable response. */

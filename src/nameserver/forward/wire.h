@@ -77,6 +77,13 @@ static inline bool forward_is_server_error(uint16_t rcode) /* True if another se
 {
     return rcode == DNS_FORMERR || rcode == DNS_SERVFAIL || rcode == DNS_NOTIMP || rcode == DNS_REFUSED;
 }
+/* Returns true for an empty response from a server that is neither authoritative nor recursive. glibc and Go then ask
+ * their next name server. */
+static inline bool forward_is_lame(const uint8_t *packet)
+{
+    bool has_no_flags = (dns_flags(packet) & (DNS_AA | DNS_TC | DNS_RA | DNS_RCODE_MASK)) == 0;
+    return has_no_flags && dns_record_count(packet) == dns_authority_count(packet);
+}
 static inline bool forward_is_address(uint16_t type, uint16_t rdata_len) /* True for a valid A or AAAA record. */
 {
     return (type == DNS_A && rdata_len == 4) || (type == DNS_AAAA && rdata_len == 16);

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/array.h"
+#include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
@@ -24,6 +25,7 @@
 #define RESOLVED_FILE    "/run/systemd/resolve/resolv.conf" /* Lists the upstreams of systemd-resolved. */
 #define RESOLVED_DROP_IN "/etc/systemd/resolved.conf.d/zz-rollcall_resolver.conf"
 #define NETWORKD_FILE    "/run/systemd/netif/state"
+#define STUB_TIMEOUT_S   5 /* The default of glibc, musl and Go. */
 #define SEPARATORS       " \t\r\n,;"
 
 /* Returns the interface index in an address such as "fe80::1%eth0", or 0. */
@@ -227,6 +229,14 @@ void name_servers_read_search(const char *path, struct search_list *out)
         }
         word = strtok_r(NULL, " ", &rest);
     }
+}
+
+uint32_t name_servers_read_timeout_ms(const char *path)
+{
+    struct marked_resolv_conf conf = {.active.n_servers = 0};
+    if (read_lines(path, on_marked_line, &conf) != 0 || conf.active.timeout_s == 0)
+        return STUB_TIMEOUT_S * 1000;
+    return MIN(conf.active.timeout_s, STUB_TIMEOUT_S) * 1000;
 }
 
 /* ── the records of other programs ── */

@@ -19,6 +19,8 @@ int name_servers_read(const char *path, struct server_list *out) MUST_CHECK;
 bool name_servers_has_several_sources(void);
 /* Reads the first valid search domains of such a file, except the root. The list is empty if it is unreadable. */
 void name_servers_read_search(const char *path, struct search_list *out);
+/* Returns how long such a file lets a client wait for a name server, up to the default of 5 s. */
+uint32_t name_servers_read_timeout_ms(const char *path);
 
 /* Appends an address such as "192.0.2.1" or "fe80::1%eth0", with port 53. Ignores other text. */
 void name_servers_add(struct server_list *list, const char *text);

@@ -18,6 +18,7 @@ struct upstream_sources { /* The caller zeroes it, and sets the first three memb
     struct defaults_choice choice;
     struct search_list search;       /* Of the file; empty unless the choice has a fallback. */
     struct server_list live_servers; /* The upstreams of the live sections. */
+    uint32_t client_timeout_ms;      /* Of the file; 0 unless this is a local resolver, whose clients all share it. */
 
     /* The remaining members are private. */
     const char *path;        /* Of the resolv.conf file, or NULL. */
@@ -32,8 +33,8 @@ struct upstream_sources { /* The caller zeroes it, and sets the first three memb
 /* Follows the resolv.conf file `path` from now on, or none if it is NULL, and updates the choice. Borrows `path`. The
  * first call with a path loads the memory. With --dev, the memory is neither loaded nor saved. */
 void upstream_sources_configure(struct upstream_sources *s, const char *path, const struct config *c);
-/* Reads the files again, and returns true if the choice or the search list has changed. A resolv.conf without
- * servers is probably being rewritten, so it is ignored until the second call with `is_poll` that finds it so. */
+/* Reads the files again, and returns true if a public member has changed. A resolv.conf without servers is probably
+ * being rewritten, so it is ignored until the second call with `is_poll` that finds it so. */
 bool upstream_sources_refresh(struct upstream_sources *s, bool is_poll);
 /* Reports that all upstreams of the choice forward back to this server. The next refresh applies any effect. */
 void upstream_sources_report_loop(struct upstream_sources *s);

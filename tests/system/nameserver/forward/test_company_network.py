@@ -166,8 +166,8 @@ def test_spare_does_not_deny_a_name_after_packet_loss(host, server, tmp_path, rc
     (tmp_path / "resolv.conf").write_text(f"nameserver {COMPANY}\nnameserver {PUBLIC}\n")
     server(dev=False, config="", dns="127.0.0.1:53", through=host.wrapper)
     (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\noptions attempts:1\n")
-    with Upstream(failed(rcode), PUBLIC, 53) as spare, Upstream(drop, COMPANY, 53) as first:
-        first.handler = lambda query: found(query) if spare.queries else None
+    with Upstream(failed(rcode), PUBLIC, 53), Upstream(drop, COMPANY, 53) as first:
+        first.handler = lambda query: found(query) if len(first.queries) > 2 else None
         assert host.output("getent", "-A", "ahostsv4", "wiki.example.com.").startswith(ADDRESS)
 
 

@@ -122,7 +122,7 @@ static void failure_is_cached_for_one_second(void **state)
 {
     static const struct upstream cases[] = {{.is_unresponsive = true}, {.rcode = DNS_SERVFAIL}, {.rcode = DNS_REFUSED}};
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        setup(i % 2 == 0 ? 1 << 20 : 0, 0);
+        setup(1 << 20, 0);
         u.servers[0] = cases[i];
         assert_int_equal(send_query("www.example", 1232), 0);
         for (int ms = 0; u.n_responses == 0 && ms < 4000; ms++)

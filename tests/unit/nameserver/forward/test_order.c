@@ -7,6 +7,7 @@
 
 #include <cmocka.h>
 
+#include "dns/wire.h"
 #include "tests/unit/nameserver/forward/upstreams.h"
 
 static struct upstreams u;
@@ -17,112 +18,350 @@ static int teardown(void **state)
     return 0;
 }
 
+/* Configures a server. Upstream a knows all names, and the spares deny them. */
 static void setup(size_t n_upstreams)
 {
-    upstreams_init(&u, n_upstreams, 4);
+    upstreams_init(&u, n_upstreams, 8);
     u.o.cache_bytes = 1 << 20;
     u.o.table.routes[0].is_ordered = true;
     upstreams_configure(&u);
     u.servers[0].ttl_s = 60;
+    u.servers[1].rcode = u.servers[2].rcode = DNS_NXDOMAIN;
+}
+
+static void setup_local_resolver(size_t n_upstreams)
+{
+    setup(n_upstreams);
+    u.o.cache_bytes = 0;
+    u.o.timeout_ms = 7000;
+    upstreams_configure(&u);
+}
+
+/* Submits a query that must be forwarded, and advances the time by `ms`. */
+static void submit(const char *name, uint16_t id, bool is_tcp, uint64_t ms)
+{
+    uint8_t packet[DNS_UDP_MAX];
+    size_t len = upstreams_query(name, DNS_A, 0, packet);
+    wire_put16(packet, id);
+    assert_int_equal(upstreams_submit_packet(&u, name, packet, len, is_tcp, 1), 0);
+    upstreams_run(&u, ms);
 }
 
 static void resolve(const char *name, uint64_t ms)
 {
-    assert_int_equal(upstreams_submit(&u, name, 1), 0);
-    upstreams_run(&u, ms);
+    submit(name, 1, false, ms);
 }
 
-static void ordered_upstreams_fail_over_and_back(void **state)
+/* Clears the log, and makes its times start at 0 again. */
+static void restart_log(void)
 {
-    setup(2);
-    u.servers[1].ttl_s = 60;
-    u.servers[0].delay_ms = 600;
-    resolve("slow", 2000);
-    upstreams_expect(&u, "0 a\n600 slow NOERROR\n");
+    buf_reset(&u.log);
+    u.start_ms = u.now_ms;
+}
+
+/* Lets upstream a drop all queries for this long, and looks up a name every 8 s. */
+static void silence_first(uint64_t ms)
+{
     u.servers[0].is_unresponsive = true;
-    resolve("one", 2000);
-    resolve("two", 2000);
-    upstreams_expect(&u, "2000 a\n3000 b\n3020 one NOERROR\n4000 a\n5000 b\n5020 two NOERROR\n");
-    u.servers[0].is_unresponsive = false;
-    resolve("three", 2000);
-    resolve("four", 2000);
-    upstreams_expect(&u, "6000 b\n6000 a\n6020 three NOERROR\n8000 a\n8600 four NOERROR\n");
+    for (uint64_t end_ms = u.now_ms + ms; u.now_ms < end_ms;)
+        resolve("outage", 8000);
+    restart_log();
 }
 
-static void response_of_a_spare_is_cached_briefly(void **state)
-{
-    setup(2);
-    u.servers[1].ttl_s = 60;
-    u.servers[0].is_unresponsive = true;
-    resolve("intranet", 2000);
-    assert_true(upstreams_submit(&u, "intranet", 1) > 0);
-    u.servers[0].is_unresponsive = false;
-    upstreams_run(&u, 5000);
-    resolve("intranet", 30000);
-    assert_true(upstreams_submit(&u, "intranet", 1) > 0);
-}
+/* ── the turn ── */
 
-static void negative_response_of_a_spare_waits(void **state)
+static void slow_first_upstream_is_awaited(void **state)
 {
-    setup(2);
-    u.servers[1].rcode = DNS_NXDOMAIN;
-    u.servers[0].delay_ms = 3500;
-    resolve("slow", 6000);
-    assert_int_equal(u.response[3] & DNS_RCODE_MASK, DNS_NOERROR);
-    u.servers[0].delay_ms = 1500;
-    u.servers[0].rcode = DNS_SERVFAIL;
-    resolve("broken", 6000);
-    assert_int_equal(u.response[3] & DNS_RCODE_MASK, DNS_NXDOMAIN);
-    resolve("shutdown", 1100);
-    assert_int_equal(u.n_responses, 2);
-}
-
-static void negative_response_does_not_wait_for_an_upstream_that_has_stopped(void **state)
-{
-    setup(2);
-    u.servers[1].rcode = DNS_NXDOMAIN;
-    u.servers[0].is_unresponsive = true;
-    resolve("missing", 500);
-    u.servers[0].is_unresponsive = false;
-    u.servers[0].is_closed = true;
-    upstreams_run(&u, 1000);
-    assert_int_equal(u.n_responses, 1);
-    assert_int_equal(u.response[3] & DNS_RCODE_MASK, DNS_NXDOMAIN);
-}
-
-static void error_of_a_spare_waits(void **state)
-{
-    setup(2);
-    u.servers[1].rcode = DNS_REFUSED;
-    u.servers[0].delay_ms = 2500;
-    resolve("slow", 2500);
-    assert_int_equal(u.n_responses, 1);
-    assert_int_equal(u.response[3] & DNS_RCODE_MASK, DNS_NOERROR);
-}
-
-static void dead_upstream_delays_only_the_first_negative_response(void **state)
-{
-    setup(2);
-    u.servers[1].rcode = DNS_NXDOMAIN;
-    u.servers[0].is_unresponsive = true;
-    for (size_t i = 0; i < 20; i++) {
-        resolve("missing", i == 0 ? 4000 : 20);
-        assert_int_equal(u.n_responses, i + 1);
-        assert_int_equal(u.response[3] & DNS_RCODE_MASK, DNS_NXDOMAIN);
-        upstreams_run(&u, 6000);
+    setup_local_resolver(2);
+    u.servers[0].delay_ms = 4400;
+    for (int i = 0; i < 3; i++) {
+        resolve("www", 4400);
+        upstreams_expect(&u, "0 a\n1320 a\n2640 a\n3960 a\n4400 www NOERROR\n");
+        restart_log();
     }
 }
 
-static void preferred_upstream_gets_a_quarter_of_a_short_timeout(void **state)
+static void turn_ends_after_three_quarters_of_the_timeout(void **state)
+{
+    setup(2);
+    u.servers[0].is_unresponsive = true;
+    resolve("www", 4000);
+    upstreams_expect(&u, "0 a\n752 a\n1504 a\n2256 a\n3000 b\n3020 www NXDOMAIN\n");
+}
+
+static void tries_limits_the_copies_and_the_turns(void **state)
+{
+    setup(2);
+    u.o.tries = 1;
+    upstreams_configure(&u);
+    u.servers[0].is_unresponsive = true;
+    resolve("www", 4000);
+    upstreams_expect(&u, "0 a\n3984 www SERVFAIL\n");
+}
+
+static void lost_packet_does_not_reach_the_spare(void **state)
+{
+    setup(2);
+    u.servers[0].is_unresponsive = true;
+    resolve("www", 100);
+    u.servers[0].is_unresponsive = false;
+    upstreams_run(&u, 4000);
+    upstreams_expect(&u, "0 a\n752 a\n772 www NOERROR\n");
+}
+
+static void errors_and_closed_ports_pass_the_turn_on(void **state)
 {
     setup(3);
-    u.o.timeout_ms = 1600;
+    u.servers[0].rcode = DNS_SERVFAIL;
+    u.servers[1].is_closed = true;
+    resolve("one", 1000);
+    upstreams_expect(&u, "0 a\n20 b\n40 c\n60 one NXDOMAIN\n");
+    u.servers[2].rcode = DNS_REFUSED;
+    resolve("two", 1000);
+    upstreams_expect(&u, "1000 a\n1020 b\n1040 c\n1060 two REFUSED\n");
+}
+
+static void only_a_lame_response_passes_the_turn_on(void **state)
+{
+    static const struct {
+        const char *response;
+        size_t n_upstreams, n_queries;
+    } cases[] = {
+        {"NOERROR", 2, 2},    {"NOERROR | | . NS ns", 2, 2}, {"NOERROR", 1, 1},  {"NOERROR aa", 2, 1},
+        {"NOERROR ra", 2, 1}, {"NOERROR tc", 2, 1},          {"NXDOMAIN", 2, 1}, {"NOERROR | www A 10.0.0.1", 2, 1},
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        if (i > 0)
+            upstreams_fini(&u);
+        setup(cases[i].n_upstreams);
+        upstreams_script(&u, 'a', "www A", cases[i].response);
+        resolve("www", 100);
+        assert_int_equal(u.n_queries, cases[i].n_queries);
+        assert_true(u.n_responses == 1 && dns_rcode(u.response) != DNS_REFUSED);
+    }
+}
+
+static void error_to_a_later_copy_does_not_cancel_an_earlier_one(void **state)
+{
+    setup(2);
+    u.servers[0].is_unresponsive = true;
+    resolve("www", 100);
+    u.servers[0] = (struct upstream){.delay_ms = 20, .rcode = DNS_REFUSED};
+    upstreams_run(&u, 900);
+    u.servers[0] = (struct upstream){.ttl_s = 60};
+    u.queries[0].at_ms = u.now_ms + 200;
+    upstreams_run(&u, 1000);
+    upstreams_expect(&u, "0 a\n752 a\n1200 www NOERROR\n");
+}
+
+static void error_to_the_first_copy_ends_the_turn(void **state)
+{
+    setup(2);
+    u.servers[0] = (struct upstream){.delay_ms = 1000, .rcode = DNS_SERVFAIL};
+    resolve("www", 4000);
+    upstreams_expect(&u, "0 a\n752 a\n1000 b\n1020 www NXDOMAIN\n");
+}
+
+static void error_of_a_spare_waits_for_the_first_upstream(void **state)
+{
+    setup(2);
+    u.servers[0].delay_ms = 3500;
+    u.servers[1].rcode = DNS_REFUSED;
+    resolve("www", 4000);
+    upstreams_expect(&u, "0 a\n752 a\n1504 a\n2256 a\n3000 b\n3020 a\n3224 b\n3500 www NOERROR\n");
+}
+
+static void third_upstream_is_reached_within_the_timeout(void **state)
+{
+    setup(3);
+    u.servers[0].is_unresponsive = u.servers[1].is_unresponsive = true;
+    resolve("www", 4000);
+    upstreams_expect(&u, "0 a\n752 a\n1504 a\n2256 a\n3000 b\n3496 c\n3516 www NXDOMAIN\n");
+}
+
+static void slow_second_upstream_is_awaited_like_in_glibc(void **state)
+{
+    setup_local_resolver(3);
+    silence_first(8000);
+    u.servers[1] = (struct upstream){.delay_ms = 3000, .ttl_s = 60};
+    resolve("www", 7000);
+    upstreams_expect(&u, "0 a\n200 b\n1520 b\n2840 b\n3200 www NOERROR\n");
+}
+
+/* ── silence ── */
+
+static void silent_upstream_gets_a_short_turn_and_returns_at_once(void **state)
+{
+    setup_local_resolver(2);
+    silence_first(64000);
+    resolve("www", 400);
+    u.servers[0].is_unresponsive = false;
+    resolve("www", 400);
+    upstreams_expect(&u, "0 a\n200 b\n220 www NXDOMAIN\n400 a\n420 www NOERROR\n");
+}
+
+static void late_response_ends_the_silence_even_under_load(void **state)
+{
+    setup_local_resolver(2);
+    silence_first(8000);
+    u.servers[0].is_unresponsive = false;
+    u.servers[0].delay_ms = 4400;
+    u.is_quiet = true;
+    for (int i = 0; i < 75; i++) {
+        char name[8];
+        snprintf(name, sizeof(name), "n%d", i);
+        resolve(name, 60);
+    }
+    upstreams_run(&u, 5000);
+    resolve("www", 4400);
+    assert_int_equal(dns_rcode(u.response), DNS_NOERROR);
+}
+
+static void any_response_ends_the_silence(void **state)
+{
+    setup_local_resolver(2);
+    silence_first(8000);
+    u.servers[0].is_unresponsive = false;
+    resolve("other", 100);
+    u.servers[0].delay_ms = 1000;
+    resolve("www", 1000);
+    upstreams_expect(&u, "0 a\n20 other NOERROR\n100 a\n1100 www NOERROR\n");
+}
+
+static void last_upstream_keeps_its_full_turn(void **state)
+{
+    setup_local_resolver(2);
+    u.servers[1].is_unresponsive = true;
+    silence_first(16000);
+    u.servers[1] = (struct upstream){.delay_ms = 1000, .ttl_s = 60};
+    resolve("www", 2000);
+    upstreams_expect(&u, "0 a\n200 b\n1200 www NOERROR\n");
+}
+
+/* A name server on the same host has a closed port while that boots, and then an empty cache. */
+static void closed_port_begins_no_silence(void **state)
+{
+    setup_local_resolver(2);
+    u.servers[0].is_closed = true;
+    for (int i = 0; i < 10; i++)
+        resolve("www", 1000);
+    u.servers[0] = (struct upstream){.delay_ms = 1000, .ttl_s = 60};
+    restart_log();
+    resolve("www", 1000);
+    upstreams_expect(&u, "0 a\n1000 www NOERROR\n");
+}
+
+/* A busy server gets an ICMP error for only some of its queries. */
+static void closed_port_ends_no_silence(void **state)
+{
+    setup(2);
+    silence_first(8000);
+    u.servers[0] = (struct upstream){.delay_ms = 20, .is_closed = true};
+    resolve("refused", 400);
+    u.servers[0].is_unresponsive = true;
+    resolve("www", 400);
+    upstreams_expect(&u, "0 a\n20 b\n40 refused NXDOMAIN\n400 a\n600 b\n620 www NXDOMAIN\n");
+}
+
+/* ── clients that repeat their query ── */
+
+/* musl sends each query to both addresses of the local resolver at once, and again after 2.5 s. It gives up at 5 s. */
+static void submit_as_musl(uint16_t id, uint64_t ms)
+{
+    submit("www", id, false, 0);
+    submit("www", id, false, ms);
+}
+
+static void musl_passes_the_turn_on_once(void **state)
+{
+    setup_local_resolver(3);
+    u.servers[0].is_unresponsive = u.servers[1].is_unresponsive = true;
+    submit_as_musl(1, 2500);
+    submit_as_musl(1, 2245);
+    upstreams_expect(&u, "0 a\n1320 a\n2500 b\n3816 b\n4744 c\n");
+    upstreams_run(&u, 20);
+    assert_int_equal(u.n_responses, 4);
+}
+
+static void other_clients_do_not_pass_the_turn_on_until_they_repeat(void **state)
+{
+    setup_local_resolver(2);
+    u.servers[0].is_unresponsive = true;
+    submit("www", 1, false, 1000);
+    submit_as_musl(2, 1000);
+    submit("www", 3, false, 1500);
+    submit_as_musl(2, 0);
+    upstreams_expect(&u, "0 a\n1320 a\n2640 a\n3500 b\n");
+}
+
+/* Docker's embedded DNS passes its client's ID on, and asks its next name server from a new port after 4 s. */
+static void docker_passes_the_turn_on(void **state)
+{
+    setup_local_resolver(2);
+    u.servers[0].is_unresponsive = true;
+    resolve("www", 4000);
+    uint8_t packet[DNS_UDP_MAX];
+    size_t len = upstreams_query("www", DNS_A, 0, packet);
+    wire_put16(packet, 1);
+    u.port++;
+    assert_int_equal(upstreams_submit_packet(&u, "www", packet, len, false, 2), 0);
+    upstreams_expect(&u, "0 a\n1320 a\n2640 a\n3960 a\n4000 b\n");
+}
+
+/* Go closes its socket after its timeout, and asks again with another ID. */
+static void go_gets_the_response_to_its_second_query(void **state)
+{
+    for (int is_tcp = 0; is_tcp <= 1; is_tcp++) {
+        if (is_tcp)
+            upstreams_fini(&u);
+        setup_local_resolver(2);
+        u.o.turn_max_ms = 1250;
+        upstreams_configure(&u);
+        u.servers[0].is_unresponsive = true;
+        submit("www", 1, is_tcp, 1000);
+        if (is_tcp)
+            forward_cancel(u.forward, 0);
+        submit("www", 2, is_tcp, 275);
+        upstreams_expect(&u, is_tcp ? "0 a+tcp\n1256 b+tcp\n" : "0 a\n1256 b\n");
+        upstreams_run(&u, 1);
+        assert_int_equal(wire_get16(u.response), 2);
+    }
+}
+
+static void repetition_changes_nothing_on_an_unordered_route(void **state)
+{
+    setup(2);
+    u.o.table.routes[0].is_ordered = false;
     upstreams_configure(&u);
     u.servers[0].is_unresponsive = u.servers[1].is_unresponsive = true;
-    u.servers[2].ttl_s = 60;
-    resolve("www", 1000);
-    upstreams_expect(&u, "0 a\n400 b\n800 c\n820 www NOERROR\n");
+    resolve("www", 300);
+    resolve("www", 0);
+    upstreams_expect(&u, "0 a\n0 b\n");
 }
+
+/* ── TCP ── */
+
+static void tcp_query_is_sent_once_in_a_turn(void **state)
+{
+    setup(2);
+    u.servers[0].is_unresponsive = true;
+    submit("www", 1, true, 4000);
+    upstreams_expect(&u, "0 a+tcp\n3000 b+tcp\n3020 www NXDOMAIN\n");
+    u.servers[0].is_unresponsive = false;
+    u.servers[0].delay_ms = 1000;
+    submit("slow", 1, true, 4000);
+    upstreams_expect(&u, "4000 a+tcp\n5000 slow NOERROR\n");
+}
+
+static void tcp_after_a_truncated_response_does_not_wait_again(void **state)
+{
+    setup(2);
+    silence_first(8000);
+    submit("www", 1, true, 1000);
+    upstreams_expect(&u, "0 a+tcp\n200 b+tcp\n220 www NXDOMAIN\n");
+}
+
+/* ── the cache and loops ── */
 
 static void only_responses_of_spares_expire_after_five_seconds(void **state)
 {
@@ -149,91 +388,61 @@ static void fastest_upstream_of_an_unordered_route_is_no_spare(void **state)
     assert_true(upstreams_resolve(&u, "www A", 0));
 }
 
-static void only_negative_responses_are_deferred(void **state)
+static void disabled_cache_keeps_no_failure(void **state)
 {
-    static const struct {
-        const char *response;
-        bool is_deferred;
-    } cases[] = {
-        {"NOERROR | www A 10.0.0.2", false}, {"NOERROR tc", false},
-        {"NOERROR | | . SOA", true},         {"NOERROR | www CNAME cdn", true},
-        {"NXDOMAIN | www DNAME cdn", true},
-    };
-    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        if (i > 0)
-            upstreams_fini(&u);
-        setup(2);
-        u.servers[0].is_unresponsive = true;
-        upstreams_script(&u, 'b', "www A", cases[i].response);
-        resolve("www", 1100);
-        assert_int_equal(u.n_responses == 0, cases[i].is_deferred);
-    }
+    setup_local_resolver(1);
+    u.servers[0].rcode = DNS_SERVFAIL;
+    resolve("www", 20);
+    u.servers[0].rcode = DNS_NOERROR;
+    resolve("www", 20);
+    resolve("www", 20);
+    upstreams_expect(&u, "0 a\n20 www SERVFAIL\n20 a\n40 www NOERROR\n40 a\n60 www NOERROR\n");
 }
 
-static void deferred_response_is_used_at_the_timeout_and_cached_briefly(void **state)
+static void services_fail_over_and_go_stale_without_a_cache(void **state)
 {
-    setup(3);
-    u.servers[0].is_unresponsive = true;
-    upstreams_script(&u, 'b', "www A", "NXDOMAIN | | . SOA");
-    upstreams_resolve(&u, "www A", 3984);
-    upstreams_expect(&u, "0 a\n1000 b\n1020 a\n1824 a\n3984 www NXDOMAIN\n"); /* A later spare is not queried. */
-    upstreams_expect_response(&u, "NXDOMAIN rd ra | | . SOA");
-    assert_int_equal(upstreams_counter(&u, answered), 1);
-    assert_int_equal(upstreams_counter(&u, failed), 0);
-    upstreams_run(&u, 4999);
-    assert_true(upstreams_resolve(&u, "www A", 1));
-    assert_false(upstreams_resolve(&u, "www A", 0));
-}
-
-static void stale_response_takes_precedence_over_a_deferred_one(void **state)
-{
-    setup(2);
-    u.o.stale_ms = 3600000;
+    setup_local_resolver(1);
+    upstreams_route(&u, "service", "bc")->is_live = true;
     upstreams_configure(&u);
-    upstreams_script(&u, 'a', "www A", "NOERROR | www 1 A 10.0.0.1");
-    upstreams_script(&u, 'b', "www A", "NXDOMAIN | | . SOA");
-    resolve("www", 2000);
-    u.servers[0].is_unresponsive = true;
-    upstreams_resolve(&u, "www A", 2000);
-    upstreams_expect_response(&u, "NOERROR rd ra | www 30 A 10.0.0.1");
+    upstreams_script(&u, 'b', "web.service A", "NOERROR | web.service A 10.0.0.1");
+    upstreams_script(&u, 'c', "web.service A", "NOERROR | web.service A 10.0.0.2");
+    upstreams_resolve(&u, "web.service A", 100);
+    u.servers[1].is_unresponsive = true;
+    upstreams_resolve(&u, "web.service A", 450);
+    upstreams_expect_response(&u, "NOERROR rd ra | web.service A 10.0.0.2");
+    u.servers[2].is_unresponsive = true;
+    upstreams_resolve(&u, "web.service A", 700);
+    upstreams_expect_response(&u, "NOERROR rd ra | web.service 1 A 10.0.0.2");
 }
 
-/* The preferred upstream may be waiting for this server, while the spare hides the failure. */
-static void deferred_response_to_a_coalesced_query_starts_a_loop_probe(void **state)
+/* The first upstream may be waiting for this server, while the spare hides the failure. */
+static void slow_coalesced_query_starts_a_loop_probe(void **state)
 {
     setup(2);
     u.o.loop_token = 1;
     upstreams_configure(&u);
-    u.servers[1].rcode = DNS_NXDOMAIN;
-    u.servers[0].delay_ms = 1500;
-    u.servers[0].rcode = DNS_SERVFAIL;
-    resolve("refused", 0);
-    resolve("refused", 6000);
-    assert_int_equal(upstreams_counter(&u, prefetched), 0); /* The preferred upstream has responded. */
-    u.o.loop_token = 2;
-    upstreams_configure(&u);
     u.servers[0].is_unresponsive = true;
     resolve("single", 4000);
     assert_int_equal(upstreams_counter(&u, prefetched), 0);
-    u.o.loop_token = 3;
-    upstreams_configure(&u);
-    resolve("twice", 0);
-    resolve("twice", 4000);
+    submit("twice", 1, false, 0);
+    submit("twice", 2, false, 4000);
     assert_int_equal(upstreams_counter(&u, prefetched), 1);
 }
 
-static void upstream_with_timeouts_is_awaited_until_it_has_long_been_unresponsive(void **state)
+static void unanswered_loop_probe_begins_no_silence(void **state)
 {
     setup(2);
-    u.servers[1].rcode = DNS_NXDOMAIN;
+    u.o.loop_token = 1;
+    upstreams_configure(&u);
+    u.servers[0].delay_ms = 800;
+    submit("twice", 1, false, 0);
+    submit("twice", 2, false, 1);
     u.servers[0].is_unresponsive = true;
-    resolve("one", 2500); /* Upstream a has timed out twice, and has owed a response since the start. */
-    resolve("two", 20);
-    assert_int_equal(u.n_responses, 0);
-    forward_cancel(u.forward, 1);
-    upstreams_run(&u, 500);
-    resolve("three", 20);
-    assert_int_equal(u.n_responses, 1);
+    upstreams_run(&u, 10000);
+    assert_int_equal(upstreams_counter(&u, prefetched), 1);
+    u.servers[0].is_unresponsive = false;
+    resolve("www", 800);
+    assert_int_equal(dns_rcode(u.response), DNS_NOERROR);
 }
 
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
@@ -241,20 +450,36 @@ static void upstream_with_timeouts_is_awaited_until_it_has_long_been_unresponsiv
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(ordered_upstreams_fail_over_and_back),
-        TEST(response_of_a_spare_is_cached_briefly),
-        TEST(negative_response_of_a_spare_waits),
-        TEST(negative_response_does_not_wait_for_an_upstream_that_has_stopped),
-        TEST(error_of_a_spare_waits),
-        TEST(dead_upstream_delays_only_the_first_negative_response),
-        TEST(preferred_upstream_gets_a_quarter_of_a_short_timeout),
+        TEST(slow_first_upstream_is_awaited),
+        TEST(turn_ends_after_three_quarters_of_the_timeout),
+        TEST(tries_limits_the_copies_and_the_turns),
+        TEST(lost_packet_does_not_reach_the_spare),
+        TEST(errors_and_closed_ports_pass_the_turn_on),
+        TEST(only_a_lame_response_passes_the_turn_on),
+        TEST(error_to_a_later_copy_does_not_cancel_an_earlier_one),
+        TEST(error_to_the_first_copy_ends_the_turn),
+        TEST(error_of_a_spare_waits_for_the_first_upstream),
+        TEST(third_upstream_is_reached_within_the_timeout),
+        TEST(slow_second_upstream_is_awaited_like_in_glibc),
+        TEST(silent_upstream_gets_a_short_turn_and_returns_at_once),
+        TEST(late_response_ends_the_silence_even_under_load),
+        TEST(any_response_ends_the_silence),
+        TEST(last_upstream_keeps_its_full_turn),
+        TEST(closed_port_begins_no_silence),
+        TEST(closed_port_ends_no_silence),
+        TEST(musl_passes_the_turn_on_once),
+        TEST(other_clients_do_not_pass_the_turn_on_until_they_repeat),
+        TEST(docker_passes_the_turn_on),
+        TEST(go_gets_the_response_to_its_second_query),
+        TEST(repetition_changes_nothing_on_an_unordered_route),
+        TEST(tcp_query_is_sent_once_in_a_turn),
+        TEST(tcp_after_a_truncated_response_does_not_wait_again),
         TEST(only_responses_of_spares_expire_after_five_seconds),
         TEST(fastest_upstream_of_an_unordered_route_is_no_spare),
-        TEST(only_negative_responses_are_deferred),
-        TEST(deferred_response_is_used_at_the_timeout_and_cached_briefly),
-        TEST(stale_response_takes_precedence_over_a_deferred_one),
-        TEST(deferred_response_to_a_coalesced_query_starts_a_loop_probe),
-        TEST(upstream_with_timeouts_is_awaited_until_it_has_long_been_unresponsive),
+        TEST(disabled_cache_keeps_no_failure),
+        TEST(services_fail_over_and_go_stale_without_a_cache),
+        TEST(slow_coalesced_query_starts_a_loop_probe),
+        TEST(unanswered_loop_probe_begins_no_silence),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

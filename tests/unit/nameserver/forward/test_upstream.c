@@ -105,32 +105,9 @@ static void set_is_down_after_two_timeouts_that_include_every_member(void **stat
     setup();
     time_out(A, 1);
     assert_false(forward_servers_are_down(f, 1, false));
-    assert_int_equal(forward_server_first(f, 7, false), A);
     time_out(B, 1);
     assert_true(forward_servers_are_down(f, 3, false));
     assert_false(forward_servers_are_down(f, 7, false));
-    time_out(A, 2);
-    assert_int_equal(forward_server_first(f, 7, false), A); /* The names may be to blame. */
-    f->upstreams[A].is_at_fault = f->upstreams[B].is_at_fault = true;
-    assert_int_equal(forward_server_first(f, 7, false), B);
-    time_out(B, 1);
-    assert_int_equal(forward_server_first(f, 7, false), C);
-    assert_int_equal(forward_server_first(f, 3, false), B); /* If all are down, the best is used. */
-}
-
-static void upstream_is_dead_after_three_quarters_of_the_timeout(void **state)
-{
-    setup();
-    f->upstreams[A].waiting_since_ms[false] = u.now_ms;
-    f->upstreams[A].is_at_fault = true;
-    time_out(A, 1);
-    assert_false(forward_server_is_long_down(f, A, false, u.now_ms + 3000));
-    time_out(A, 1);
-    assert_false(forward_server_is_long_down(f, A, false, u.now_ms + 2999));
-    assert_true(forward_server_is_long_down(f, A, false, u.now_ms + 3000));
-    respond(A, UDP_SOCKET, 0, 1);
-    assert_int_equal(f->upstreams[A].waiting_since_ms[false], 0);
-    assert_false(f->upstreams[A].is_at_fault);
 }
 
 static void recheck_backs_off_from_one_to_thirty_seconds(void **state)
@@ -178,14 +155,14 @@ static void unanswered_query_is_noticed_at_the_next_one(void **state)
 static void late_response_shows_life_and_gives_a_first_estimate(void **state)
 {
     setup();
-    f->upstreams[A].sent_ms = f->upstreams[A].waiting_since_ms[false] = u.now_ms;
+    f->upstreams[A].sent_ms = f->upstreams[A].waiting_since_ms = u.now_ms;
     time_out(A, 2);
     forward_server_late_response(f, A, u.now_ms + 700);
     forward_server_late_response(f, A, u.now_ms + 900);
     forward_server_timed_out(f, A, u.now_ms + 800, u.now_ms + 1000);
     assert_int_equal(forward_health(f, A).timeouts, 0);
     assert_int_equal(forward_health(f, A).rtt_us, 700001);
-    assert_int_equal(f->upstreams[A].waiting_since_ms[false], 0);
+    assert_int_equal(f->upstreams[A].waiting_since_ms, 0);
 }
 
 static uint32_t rtt_after_losing(uint16_t sock, uint64_t age_ms)
@@ -231,7 +208,7 @@ static void reassigned_slot_forgets_its_server(void **state)
     a->rcode = 0; /* It means nothing without errors. */
     a->tcp_timeouts = 1;
     a->tried_ms = a->sent_ms = a->unreachable_ms = a->probed_ms = 1;
-    a->waiting_since_ms[false] = a->waiting_since_ms[true] = 1;
+    a->waiting_since_ms = 1;
     forward_server_assign(f, A, &fresh.server);
     assert_memory_equal(a, &fresh, sizeof(fresh));
     assert_true(u.n_open == 1 && u.sockets[other].is_open);
@@ -332,7 +309,6 @@ int main(void)
         TEST(rank_adds_penalties_to_the_round_trip_time),
         TEST(consecutive_errors_are_counted_up_to_twenty),
         TEST(set_is_down_after_two_timeouts_that_include_every_member),
-        TEST(upstream_is_dead_after_three_quarters_of_the_timeout),
         TEST(recheck_backs_off_from_one_to_thirty_seconds),
         TEST(timeout_counts_only_if_nothing_was_observed_since_the_query),
         TEST(unanswered_query_is_noticed_at_the_next_one),

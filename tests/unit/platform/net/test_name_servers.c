@@ -111,6 +111,13 @@ static void first_valid_search_domains_are_read(void **state)
     assert_int_equal(search.n, 0);
 }
 
+static void timeout_is_at_most_the_default(void **state)
+{
+    assert_int_equal(name_servers_read_timeout_ms(write_file("/resolv.conf", "options ndots:3 timeout:2\n")), 2000);
+    assert_int_equal(name_servers_read_timeout_ms(write_file("/resolv.conf", "options timeout:4294968\n")), 5000);
+    assert_int_equal(name_servers_read_timeout_ms(write_file("/resolv.conf", "#options timeout:2\n")), 5000);
+}
+
 static void each_source_outranks_the_ones_before(void **state)
 {
     static const struct {
@@ -173,6 +180,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(name_servers_are_read_from_file),
         TEST(first_valid_search_domains_are_read),
+        TEST(timeout_is_at_most_the_default),
         TEST(each_source_outranks_the_ones_before),
         TEST(record_of_only_this_server_is_skipped),
         TEST(tunnels_are_kept_apart_from_uplinks),
