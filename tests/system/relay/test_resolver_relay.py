@@ -23,7 +23,7 @@ from with_sockets import activated, opened
 pytestmark = pytest.mark.skipif(hosts.skip_reason() is not None, reason=str(hosts.skip_reason()))
 
 LISTEN = "127.0.0.80:53"
-OWN, SERVERS = ("10.77.0.53", "10.77.0.54"), ("10.77.0.11", "10.77.0.12")
+OWN, SERVERS = ("10.77.0.53", "10.77.0.54", "10.77.0.55"), ("10.77.0.11", "10.77.0.12")
 WEB, EXTERNAL = "web.Service.local", "www.Example.org"
 both_transports = pytest.mark.parametrize("tcp", [False, True], ids=["udp", "tcp"])
 
@@ -95,9 +95,10 @@ def test_relay_answers_only_while_the_resolver_does_not(relay, server, tcp):
 
 
 @both_transports
-@pytest.mark.parametrize("handler", [drop, failed("REFUSED")], ids=["dead", "refusing"])
+@pytest.mark.parametrize("handler", [drop, failed("REFUSED"), dns.message.make_response],
+                         ids=["dead", "refusing", "lame"])
 def test_next_upstream_takes_over(relay, handler, tcp):
-    for name, upstreams, seconds in ((WEB, SERVERS, 1), (EXTERNAL, OWN, 2)):
+    for name, upstreams, seconds in ((WEB, SERVERS, 1), (EXTERNAL, OWN, 4)):  # Docker's embedded DNS waits 4 s.
         assert relay.query_records(name, tcp=tcp) == [upstreams[0]]
         relay.upstreams[upstreams[0]].handler = handler
         sometimes(lambda: relay.responds_within(seconds, name, upstreams[1], tcp))
@@ -123,18 +124,18 @@ def test_servers_serve_a_host_without_name_servers(relay, tmp_path):
     assert relay.query_records(EXTERNAL) == [SERVERS[0]]
 
 
-def test_slow_name_resolves(relay):
-    """A later name server may not know the name."""
-    relay.upstreams[OWN[0]].handler = lambda query: time.sleep(1.3) or found(query, OWN[0])
-    for address in (OWN[1], *SERVERS):
-        relay.upstreams[address].handler = failed("NXDOMAIN")
+@pytest.mark.parametrize("spare", [found, failed("NXDOMAIN")], ids=["public address", "denial"])
+def test_slow_name_resolves(relay, spare):
+    relay.upstreams[OWN[0]].handler = lambda query: time.sleep(2.2) or found(query, OWN[0])
+    relay.upstreams[OWN[1]].handler = spare
     assert relay.query_records(EXTERNAL) == [OWN[0]]
 
 
-def test_denial_of_a_later_upstream_counts_if_the_first_is_dead(relay):
-    relay.upstreams[OWN[0]].handler = drop
-    relay.upstreams[OWN[1]].handler = failed("NXDOMAIN")
-    assert relay.rcode(EXTERNAL) == "NXDOMAIN"
+def test_third_upstream_responds_within_the_timeout_of_the_clients(relay, tmp_path):
+    with open(tmp_path / "resolv.conf", "a", encoding="ascii") as file:
+        file.write("options timeout:2\n")
+    relay.upstreams[OWN[0]].handler = relay.upstreams[OWN[1]].handler = drop
+    sometimes(lambda: relay.responds_within(2, EXTERNAL, OWN[2]))
 
 
 def test_large_response_is_truncated(relay):
