@@ -290,11 +290,23 @@ static uint64_t turn_end_ms(const struct forward *f, const struct forward_inflig
     return MIN(start_ms + length_ms, MAX(silent_ms, start_ms + TURN_MIN_MS));
 }
 
+static uint64_t copy_interval_ms(const struct forward *f)
+{
+    return forward_patience_ms(f) / MIN(f->options.tries, TURN_SENDS) + 1;
+}
+
 /* Returns when the query is next sent within the turn, or else when that ends. */
 static uint64_t turn_timer_ms(const struct forward *f, const struct forward_inflight *inflight, uint64_t now_ms)
 {
-    uint64_t interval_ms = forward_patience_ms(f) / MIN(f->options.tries, TURN_SENDS) + 1;
-    return MIN(now_ms + interval_ms, turn_end_ms(f, inflight));
+    return MIN(now_ms + copy_interval_ms(f), turn_end_ms(f, inflight));
+}
+
+/* A silent upstream and one that returns errors use up the turns at once. A stub resolver would ask both again, so
+ * after a pause, a query that has been to all of them may do that too. */
+static void renew_turns(struct forward_inflight *inflight)
+{
+    if (inflight->round > 0)
+        inflight->n_attempts = 1;
 }
 
 /* Tries upstreams until an attempt is sent or none is left. Returns when the query's timer should fire: at the next
@@ -322,8 +334,9 @@ static uint64_t send_next_attempt(struct forward *f, struct forward_inflight *in
             recheck_idle_server(f, inflight, now_ms);
         return now_ms + ((uint64_t)forward_server_rto_ms(f, server) << inflight->round);
     }
-    /* Wait for the earlier attempts. Without any, fail at once. */
-    return has_open ? inflight->deadline_ms : now_ms;
+    if (!has_open)
+        return now_ms; /* The query fails. */
+    return forward_inflight_is_ordered(inflight) ? now_ms + copy_interval_ms(f) : inflight->deadline_ms;
 }
 
 void forward_attempt_next(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
@@ -349,8 +362,10 @@ static bool is_repetition(const struct forward_waiter *w)
 void forward_attempt_joined(struct forward *f, const struct forward_waiter *w, uint64_t now_ms)
 {
     struct forward_inflight *inflight = w->inflight;
-    if (forward_inflight_is_ordered(inflight) && now_ms >= inflight->turn_started_ms + TURN_MIN_MS && is_repetition(w))
-        forward_attempt_next(f, inflight, now_ms);
+    if (!forward_inflight_is_ordered(inflight) || now_ms < inflight->turn_started_ms + TURN_MIN_MS || !is_repetition(w))
+        return;
+    renew_turns(inflight);
+    forward_attempt_next(f, inflight, now_ms);
 }
 
 /* Caches the response to a query, unless a flush has happened since it began. A spare's response expires soon. */
@@ -412,6 +427,8 @@ void forward_attempt_timeout(struct forward *f, struct forward_inflight *infligh
     bool has_open = has_open_attempt(inflight);
     bool is_exhausted = inflight->n_attempts >= f->options.tries && !has_open;
     bool has_failed = now_ms >= inflight->deadline_ms || is_exhausted || inflight->servers == 0;
+    if (forward_inflight_is_ordered(inflight) && now_ms >= inflight->turn_started_ms + copy_interval_ms(f))
+        renew_turns(inflight);
     if (has_failed)
         forward_fail(f, inflight, has_open ? EDE_NO_REACHABLE_AUTHORITY : EDE_NETWORK_ERROR, now_ms);
     else if (inflight->route->is_ordered && has_current_attempt(inflight))
@@ -598,7 +615,7 @@ void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t l
     struct forward_inflight *inflight = attempt->inflight;
     uint8_t server = attempt->server;
     bool has_alternative = inflight->route->is_ordered && inflight->servers != forward_server_bit(server);
-    if (has_alternative && forward_is_lame(packet))
+    if (has_alternative && forward_is_lame(&inflight->query, packet))
         dns_set_flags(packet, DNS_REFUSED);
     if (forward_is_bare_error(packet, len)) { /* Clients need the question. */
         len = forward_write_error(&inflight->query, dns_rcode(packet), FORWARD_NO_EDE, f->scratch);

@@ -78,11 +78,11 @@ static inline bool forward_is_server_error(uint16_t rcode) /* True if another se
     return rcode == DNS_FORMERR || rcode == DNS_SERVFAIL || rcode == DNS_NOTIMP || rcode == DNS_REFUSED;
 }
 /* Returns true for an empty response from a server that is neither authoritative nor recursive. glibc and Go then ask
- * their next name server. */
-static inline bool forward_is_lame(const uint8_t *packet)
+ * their next name server. The OPT record that the query asks for does not count. */
+static inline bool forward_is_lame(const struct forward_query *q, const uint8_t *packet)
 {
     bool has_no_flags = (dns_flags(packet) & (DNS_AA | DNS_TC | DNS_RA | DNS_RCODE_MASK)) == 0;
-    return has_no_flags && dns_record_count(packet) == dns_authority_count(packet);
+    return has_no_flags && dns_answer_count(packet) == 0 && dns_additional_count(packet) <= forward_query_has_opt(q);
 }
 static inline bool forward_is_address(uint16_t type, uint16_t rdata_len) /* True for a valid A or AAAA record. */
 {

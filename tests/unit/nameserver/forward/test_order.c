@@ -141,6 +141,16 @@ static void only_a_lame_response_passes_the_turn_on(void **state)
     }
 }
 
+static void lame_response_with_edns_passes_the_turn_on(void **state)
+{
+    uint8_t packet[DNS_UDP_MAX];
+    setup(2);
+    u.servers[0].ttl_s = 0;
+    upstreams_submit_packet(&u, "www", packet, upstreams_query("www", DNS_A, 1232, packet), false, 1);
+    upstreams_run(&u, 100);
+    upstreams_expect(&u, "0 a\n20 b\n40 www NXDOMAIN\n");
+}
+
 static void error_to_a_later_copy_does_not_cancel_an_earlier_one(void **state)
 {
     setup(2);
@@ -169,6 +179,31 @@ static void error_of_a_spare_waits_for_the_first_upstream(void **state)
     u.servers[1].rcode = DNS_REFUSED;
     resolve("www", 4000);
     upstreams_expect(&u, "0 a\n752 a\n1504 a\n2256 a\n3000 b\n3020 a\n3224 b\n3500 www NOERROR\n");
+}
+
+static void upstreams_are_asked_again_after_the_turns_are_used_up(void **state)
+{
+    for (int recovers = 0; recovers < 2; recovers++) {
+        setup_local_resolver(2);
+        silence_first(8000);
+        u.servers[1].rcode = DNS_SERVFAIL;
+        resolve("www", 1000);
+        u.servers[recovers] = (struct upstream){.delay_ms = 20, .ttl_s = 60};
+        upstreams_run(&u, 1100);
+        assert_non_null(strstr(buf_cstr(&u.log), "www NOERROR"));
+        if (recovers == 0)
+            upstreams_fini(&u);
+    }
+}
+
+static void faulty_upstreams_get_a_bounded_number_of_queries(void **state)
+{
+    setup_local_resolver(2);
+    silence_first(8000);
+    u.servers[1].rcode = DNS_SERVFAIL;
+    size_t before = u.n_queries;
+    resolve("www", 8000);
+    assert_in_range(u.n_queries - before, 5, 20);
 }
 
 static void third_upstream_is_reached_within_the_timeout(void **state)
@@ -456,9 +491,12 @@ int main(void)
         TEST(lost_packet_does_not_reach_the_spare),
         TEST(errors_and_closed_ports_pass_the_turn_on),
         TEST(only_a_lame_response_passes_the_turn_on),
+        TEST(lame_response_with_edns_passes_the_turn_on),
         TEST(error_to_a_later_copy_does_not_cancel_an_earlier_one),
         TEST(error_to_the_first_copy_ends_the_turn),
         TEST(error_of_a_spare_waits_for_the_first_upstream),
+        TEST(upstreams_are_asked_again_after_the_turns_are_used_up),
+        TEST(faulty_upstreams_get_a_bounded_number_of_queries),
         TEST(third_upstream_is_reached_within_the_timeout),
         TEST(slow_second_upstream_is_awaited_like_in_glibc),
         TEST(silent_upstream_gets_a_short_turn_and_returns_at_once),
