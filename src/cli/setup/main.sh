@@ -54,6 +54,7 @@ resolver: let this host's programs resolve service names. Run it as root.
   enable                        start a local resolver, and let programs and containers use it; undone if that fails
   disable                       return to the host's own name servers
   check                         repeat the checks of enable, as rollcall doctor does; silent if all pass
+  upgrade                       update the set-up of an earlier release, as the package does, or name the step
 
 options:
   -n, --dry-run                 print the steps without changing anything
@@ -77,7 +78,12 @@ target='' target_address=- # the host that the command is about
 # The commands, and the options that each accepts besides --dry-run and --yes.
 if [ "$subject" = resolver ]; then
     with_resolver=yes
-    declare -A options_of=([enable]='--verify --server --token-file' [disable]='--server --token-file' [check]=' ')
+    declare -A options_of=(
+        [enable]='--verify --server --token-file'
+        [disable]='--server --token-file'
+        [check]=' '
+        [upgrade]=' '
+    )
 else
     declare -A options_of=(
         [init]='--days --resolver --verify --server --token-file'

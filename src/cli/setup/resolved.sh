@@ -63,11 +63,24 @@ has_several_sources() {
     [ "$(list_sources "$(list_default_links && list_networkd_links | cut -d ' ' -f 1)" | wc -l)" -gt 1 ]
 }
 
+# Succeeds if systemd-resolved would cache without rollcall. By default, it does not for a name server on loopback.
+has_own_cache() {
+    [[ ! $(resolved_setting Cache) =~ (^| )(no|false|off|0)$ ]] || return 1
+    [[ ! $(resolved_setting CacheFromLocalhost) =~ (^| )(yes|true|on|1)$ ]] || return 0
+    [[ ! $(resolved_setting DNS) =~ ^(127\.|\[?::1\b) ]]
+}
+
 # ── changing them ──
 
-# Tells the local resolver and the relay for which servers they stand in; see platform/net/name_servers.c.
-print_replaced_servers() {
+# Tells the local resolver and the relay for which servers they stand in, and whether a cache is in front of them; see
+# platform/net/name_servers.c.
+print_resolved_marks() {
     local each
+    if has_own_cache; then
+        echo "${own_mark}cache on"
+    else
+        echo "${own_mark}cache off"
+    fi
     if has_several_sources; then
         echo "${own_mark}links visible"
     else
@@ -79,11 +92,16 @@ print_replaced_servers() {
 }
 
 # Docker gives containers the servers of systemd-resolved. Most clients use only three, so these hide any that follow.
-# The local resolver has a cache, and that of systemd-resolved would keep failures and defeat load balancing.
+# Cache=yes would keep a SERVFAIL of the local resolver for 10 s, where a silent name server leaves no entry.
 print_resolved_drop_in() {
-    printf '%s\n[Resolve]\nDNS=\nDNS=%s\nDomains=%s\nCache=no\n' "$resolver_generated" "${name_servers[*]}" \
+    printf '%s\n[Resolve]\nDNS=\nDNS=%s\nDomains=%s\n' "$resolver_generated" "${name_servers[*]}" \
         "${resolver_domains[*]/#/\~}"
-    print_replaced_servers
+    if has_own_cache; then
+        printf 'Cache=no-negative\nCacheFromLocalhost=yes\n'
+    else
+        echo Cache=no
+    fi
+    print_resolved_marks
 }
 
 # c-ares uses every server that Docker gives it. systemd-resolved omits those of a link that is no default route.
@@ -138,5 +156,5 @@ configure_resolved() {
     [ -z "$is_changed" ] || quietly systemctl try-reload-or-restart "$resolver_unit"
 }
 
-# Fails if the host's sources have changed since configure_resolved.
-is_resolved_current() { [ "$(print_replaced_servers)" = "$(grep -s "^$own_mark" $resolved_drop_in)" ]; }
+# Fails if the host's sources or its cache settings have changed since configure_resolved.
+is_resolved_current() { [ "$(print_resolved_marks)" = "$(grep -s "^$own_mark" $resolved_drop_in)" ]; }

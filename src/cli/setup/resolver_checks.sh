@@ -60,6 +60,18 @@ check_prerequisites() { # MANAGER
 
 # ── once the local resolver runs ──
 
+# The local resolver keeps other users from binding its address, but cannot evict one who came first. ss prints no uid
+# for root.
+check_loopback_address() {
+    local uid
+    [ -e "$loopback_flag" ] || return 0
+    for uid in $(ss -Huane src "$loopback_address:53" | grep -oP ' uid:\K[0-9]+' | sort -u); do
+        [ "$uid" = "$(systemctl show -P UID "$resolver_unit")" ] ||
+            report error "user $uid has bound $loopback_address:53, and can answer this host's lookups" \
+                "End the process of that user, which this command shows: sudo ss -uanpe src $loopback_address:53"
+    done
+}
+
 # Joins the bridge as a container does, with its last address. Succeeds if there is no such bridge.
 responds_on_bridge() (
     local gateway broadcast probe=rollcall-probe
@@ -198,8 +210,13 @@ check_set_up() { # MANAGER
         report warning "release 1.2 has set up the local resolver, which can therefore change other names" "$remedy"
     elif [ "$1" != "$(cat "$resolver_manager")" ]; then
         report warning "another program now manages $resolv_conf" "$remedy"
+    elif [ "$1" = resolved ] && ! grep -qs "^${own_mark}cache" "$resolved_drop_in"; then
+        report warning "the local resolver still caches in place of systemd-resolved, as before release 2.1" "$remedy" \
+            "That restarts systemd-resolved, so lookups can fail for a moment."
     elif [ "$1" = resolved ] && ! is_resolved_current; then
-        report warning "the name servers of systemd-resolved have changed, and some may be out of use" "$remedy"
+        report warning "the name servers or cache settings of systemd-resolved have changed, and may not apply" "$remedy"
+    elif is_dhclient_hook_outdated; then
+        report warning "the hook of dhclient is from another release, and may ignore DHCPv6" "$remedy"
     fi
 }
 
@@ -242,6 +259,7 @@ command_check() {
     {
         check_set_up "$manager"
         check_prerequisites "$manager"
+        check_loopback_address
         check_firewall
         check_published_ports
         check_effects "$manager"

@@ -319,6 +319,8 @@ void forward_complete(struct forward *f, struct forward_inflight *inflight, uint
     bool needs_probe = suggests_loop(inflight, packet);
     struct list unserved;
     list_init(&unserved);
+    if (f->options.is_behind_cache && inflight->query.is_live)
+        forward_clear_ttls(packet, len, inflight->query.end);
     inflight_end(f, inflight);
     LIST_WHILE_FIRST (struct forward_waiter, w, &inflight->waiters, link) {
         forward_waiter_leave(f, w, false);

@@ -41,6 +41,7 @@ struct forward_options {
     uint32_t turn_max_ms; /* If not 0, an ordered route asks the next upstream after this time at the latest. */
     bool has_random_case;
     bool has_several_sources; /* The clients also ask name servers that are not among the upstreams. */
+    bool is_behind_cache;     /* A client has a cache, so the responses of live routes get a TTL of 0. */
     uint32_t udp_sockets;     /* UDP sockets, beyond a few per upstream, that may be open before queries share them. */
     size_t cache_bytes;       /* Size of the response cache; see forward_cache_reset. */
     uint64_t stale_ms;        /* How long after expiry a cached response may be served if the upstreams fail. */

@@ -10,6 +10,9 @@
 
 #define AT(field) .offset = offsetof(struct config_forward, field)
 
+#define LOCAL_RESOLVER_DOMAIN     "\21rollcall-resolver\7invalid" /* see cli/setup/local_resolver.sh */
+#define LOCAL_RESOLVER_TIMEOUT_MS 7000 /* A name server's turn then outlasts the 5 s that the C library gives it. */
+
 /* Stores the path of a resolv.conf file as the upstream. Returns ERR_BADARG if it is too long. */
 static int file_parse(const char *text, struct config_upstream *out, struct err *e)
 {
@@ -177,6 +180,17 @@ static int resolve_failover(const struct ini_section *s, const struct config_for
     return 0;
 }
 
+/* The local resolver has defaults of its own. As lines of its generated file, they would miss a host that is upgraded,
+ * and `cache = 0` would take the stale responses from one that returns to release 2.0. */
+static void detect_local_resolver(const struct ini_section *s, const struct config *c)
+{
+    struct config_forward *f = s->values;
+    f->is_local_resolver = strcmp((const char *)c->dns.domains[0].wire, LOCAL_RESOLVER_DOMAIN) == 0;
+    f->is_cache_set = ini_value(s, "cache") != NULL;
+    if (f->is_local_resolver && ini_value(s, "timeout") == NULL)
+        f->timeout_ms = LOCAL_RESOLVER_TIMEOUT_MS;
+}
+
 /* Checks [forward] after all sections have been read, and resolves the failover lists that refer to them. Does nothing
  * for a [forward DOMAIN] section. */
 static int finish(const struct ini_section *s, struct config *c, struct err *e)
@@ -185,6 +199,7 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
     if (s->name != NULL)
         return 0;
     f->n_domains = config_values(c, s->section)->n - 1;
+    detect_local_resolver(s, c);
     if (!f->allow.has_local && f->allow.n == 0)
         return ini_error(s, "allow", e,
                          "at least one network is required, such as local; to disable forwarding, set upstreams = no");

@@ -309,7 +309,7 @@ static uint32_t negative_max_s(const uint8_t *rdata, uint16_t len)
     return MIN(minimum_s, NEGATIVE_MAX_S);
 }
 
-void forward_cap_ttls(uint8_t *packet, size_t len, size_t question_end)
+static void limit_ttls(uint8_t *packet, size_t len, size_t question_end, uint32_t limit_s)
 {
     uint32_t answer_end = dns_answer_count(packet);
     uint32_t authority_end = answer_end + dns_authority_count(packet);
@@ -323,16 +323,26 @@ void forward_cap_ttls(uint8_t *packet, size_t len, size_t question_end)
         uint16_t type = wire_get16(fixed);
         if (type == DNS_OPT) /* Its TTL field holds flags. That of TSIG is 0, and so stays as it is. */
             continue;
-        uint32_t max_s = TTL_MAX_S;
+        uint32_t max_s = limit_s;
         bool is_authority = i >= answer_end && i < authority_end;
         if (is_authority && type == DNS_SOA)
-            max_s = negative_max_s(rdata, wire_get16(fixed + DNS_RR_RDLENGTH_AT));
+            max_s = MIN(max_s, negative_max_s(rdata, wire_get16(fixed + DNS_RR_RDLENGTH_AT)));
         uint8_t *field = packet + (fixed - packet) + DNS_RR_TTL_AT;
         uint32_t ttl_s = wire_get32(field);
         if (ttl_s > INT32_MAX)
             ttl_s = 0;
         wire_put32(field, MIN(ttl_s, max_s));
     }
+}
+
+void forward_cap_ttls(uint8_t *packet, size_t len, size_t question_end)
+{
+    limit_ttls(packet, len, question_end, TTL_MAX_S);
+}
+
+void forward_clear_ttls(uint8_t *packet, size_t len, size_t question_end)
+{
+    limit_ttls(packet, len, question_end, 0);
 }
 
 /* ── locally generated responses ── */

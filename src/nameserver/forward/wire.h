@@ -120,6 +120,7 @@ size_t forward_add_cookie(uint8_t *packet, size_t len, size_t limit, const uint8
  * authority section, which is how long a denial is cached, is limited to its MINIMUM and to an hour. A TTL with the top
  * bit set becomes 0 (RFC 2181 section 8). Stops at a malformed record. */
 void forward_cap_ttls(uint8_t *packet, size_t len, size_t question_end);
+void forward_clear_ttls(uint8_t *packet, size_t len, size_t question_end); /* The same, but all become 0. */
 
 /* ── generated responses: `out` must hold DNS_UDP_MIN bytes, and the result is the length ── */
 

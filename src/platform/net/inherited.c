@@ -21,8 +21,21 @@
 
 #define FIRST_FD 3
 
+/* Returns the value of an option such as SO_TYPE, or 0 on an error. */
+static int option_of(int fd, int name)
+{
+    int value = 0;
+    socklen_t len = sizeof(value);
+    (void)getsockopt(fd, SOL_SOCKET, name, &value, &len);
+    return value;
+}
+
 void inherited_add(struct inherited *set, int fd, enum socket_origin origin)
 {
+    /* systemd sets this option, with which any user who may use the port can bind the same UDP address and receive its
+     * queries. The change also applies to systemd's copy, and so outlasts this process. */
+    if (option_of(fd, SO_TYPE) == SOCK_DGRAM)
+        (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){0}, sizeof(int));
     set->sockets = xreallocarray(set->sockets, set->n + 1, sizeof(*set->sockets));
     set->sockets[set->n++] = (struct inherited_socket){.fd = fd, .origin = origin};
 }
@@ -35,15 +48,6 @@ static int count_passed(void)
     if (pid != getpid() && !is_for_our_init)
         return 0;
     return (int)number_or(getenv("LISTEN_FDS"), INT_MAX, 0);
-}
-
-/* Returns the value of an option such as SO_TYPE, or 0 on an error. */
-static int option_of(int fd, int name)
-{
-    int value = 0;
-    socklen_t len = sizeof(value);
-    (void)getsockopt(fd, SOL_SOCKET, name, &value, &len);
-    return value;
 }
 
 /* systemd keeps its copy. If the unit's user has changed, that would exclude this process too, so it is disabled. */

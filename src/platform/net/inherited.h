@@ -24,7 +24,7 @@ struct inherited { /* A zeroed struct is an empty set. */
     size_t n;
 };
 
-/* Adds a socket. Takes ownership of `fd`. */
+/* Adds a socket, and keeps other users from binding its address. Takes ownership of `fd`. */
 void inherited_add(struct inherited *set, int fd, enum socket_origin origin);
 /* Adds the sockets announced in $LISTEN_FDS, if $LISTEN_PID is this process. Always removes these variables from the
  * environment. */

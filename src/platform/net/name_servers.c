@@ -161,6 +161,7 @@ struct resolved_marks {
     bool is_marked;
     bool hides_links;          /* RESOLVED_FILE lacks the servers of systemd-networkd. */
     struct server_list global; /* The operator's DNS=. */
+    enum resolved_cache cache;
 };
 
 static void on_drop_in_line(char *line, void *arg)
@@ -168,6 +169,10 @@ static void on_drop_in_line(char *line, void *arg)
     struct resolved_marks *marks = arg;
     marks->is_marked |= ascii_has_prefix(line, RESOLV_OWN_SERVER_MARK);
     marks->hides_links |= ascii_has_prefix(line, RESOLV_OWN_SERVER_MARK "links hidden");
+    if (ascii_has_prefix(line, RESOLV_OWN_SERVER_MARK "cache on"))
+        marks->cache = RESOLVED_CACHE_ON;
+    if (ascii_has_prefix(line, RESOLV_OWN_SERVER_MARK "cache off"))
+        marks->cache = RESOLVED_CACHE_NONE;
     add_addresses_after(RESOLV_OWN_SERVER_MARK "nameserver ", line, &marks->global);
 }
 
@@ -209,6 +214,14 @@ bool name_servers_has_several_sources(void)
 {
     struct resolved_marks marks = {.is_marked = false};
     return read_lines(RESOLVED_DROP_IN, on_drop_in_line, &marks) == 0 && marks.is_marked && !marks.hides_links;
+}
+
+enum resolved_cache name_servers_resolved_cache(void)
+{
+    struct resolved_marks marks = {.cache = RESOLVED_CACHE_REPLACED};
+    if (read_lines(RESOLVED_DROP_IN, on_drop_in_line, &marks) != 0)
+        return RESOLVED_CACHE_NONE;
+    return marks.cache;
 }
 
 void name_servers_read_search(const char *path, struct search_list *out)

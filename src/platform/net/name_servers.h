@@ -22,6 +22,15 @@ void name_servers_read_search(const char *path, struct search_list *out);
 /* Returns how long such a file lets a client wait for a name server, up to the default of 5 s. */
 uint32_t name_servers_read_timeout_ms(const char *path);
 
+enum resolved_cache {
+    RESOLVED_CACHE_NONE,     /* It does not use the local resolver, or would have no cache without it either. */
+    RESOLVED_CACHE_ON,       /* It caches the local resolver's responses. */
+    RESOLVED_CACHE_REPLACED, /* A release before 2.1 has turned its cache off, in favour of the local resolver's. */
+};
+
+/* Returns how `rollcall resolver enable` has left the cache of systemd-resolved. */
+enum resolved_cache name_servers_resolved_cache(void);
+
 /* Appends an address such as "192.0.2.1" or "fe80::1%eth0", with port 53. Ignores other text. */
 void name_servers_add(struct server_list *list, const char *text);
 /* Appends a line with `keyword` and the address for each server. */
