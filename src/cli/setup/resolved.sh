@@ -70,17 +70,26 @@ has_own_cache() {
     [[ ! $(resolved_setting DNS) =~ ^(127\.|\[?::1\b) ]]
 }
 
+# Succeeds if a release before 2.1 has turned that cache off, so that the local resolver must keep one.
+is_cache_replaced() { [ -e $resolved_drop_in ] && ! grep -q "^${own_mark}cache" $resolved_drop_in; }
+
 # ── changing them ──
 
-# Tells the local resolver and the relay for which servers they stand in, and whether a cache is in front of them; see
-# platform/net/name_servers.c.
-print_resolved_marks() {
-    local each
-    if has_own_cache; then
-        echo "${own_mark}cache on"
+# The local resolver reads the marked line. Cache=yes would keep its SERVFAIL for 10 s, where a silent name server
+# leaves no entry.
+print_cache_settings() {
+    if is_cache_replaced && [ -z "$with_resolver" ]; then
+        echo Cache=no # The timer must not cause a reload only for this.
+    elif has_own_cache; then
+        printf '%s\n' Cache=no-negative CacheFromLocalhost=yes "${own_mark}cache on"
     else
-        echo "${own_mark}cache off"
+        printf '%s\n' Cache=no "${own_mark}cache off"
     fi
+}
+
+# Tells the local resolver and the relay for which servers they stand in; see platform/net/name_servers.c.
+print_replaced_servers() {
+    local each
     if has_several_sources; then
         echo "${own_mark}links visible"
     else
@@ -92,16 +101,11 @@ print_resolved_marks() {
 }
 
 # Docker gives containers the servers of systemd-resolved. Most clients use only three, so these hide any that follow.
-# Cache=yes would keep a SERVFAIL of the local resolver for 10 s, where a silent name server leaves no entry.
 print_resolved_drop_in() {
     printf '%s\n[Resolve]\nDNS=\nDNS=%s\nDomains=%s\n' "$resolver_generated" "${name_servers[*]}" \
         "${resolver_domains[*]/#/\~}"
-    if has_own_cache; then
-        printf 'Cache=no-negative\nCacheFromLocalhost=yes\n'
-    else
-        echo Cache=no
-    fi
-    print_resolved_marks
+    print_cache_settings
+    print_replaced_servers
 }
 
 # c-ares uses every server that Docker gives it. systemd-resolved omits those of a link that is no default route.
@@ -157,4 +161,7 @@ configure_resolved() {
 }
 
 # Fails if the host's sources or its cache settings have changed since configure_resolved.
-is_resolved_current() { [ "$(print_resolved_marks)" = "$(grep -s "^$own_mark" $resolved_drop_in)" ]; }
+is_resolved_current() {
+    [ "$(print_cache_settings | grep "^$own_mark" && print_replaced_servers)" = \
+        "$(grep -s "^$own_mark" $resolved_drop_in)" ]
+}

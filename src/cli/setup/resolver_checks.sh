@@ -210,11 +210,11 @@ check_set_up() { # MANAGER
         report warning "release 1.2 has set up the local resolver, which can therefore change other names" "$remedy"
     elif [ "$1" != "$(cat "$resolver_manager")" ]; then
         report warning "another program now manages $resolv_conf" "$remedy"
-    elif [ "$1" = resolved ] && ! grep -qs "^${own_mark}cache" "$resolved_drop_in"; then
+    elif [ "$1" = resolved ] && is_cache_replaced; then
         report warning "the local resolver still caches in place of systemd-resolved, as before release 2.1" "$remedy" \
-            "That restarts systemd-resolved, so lookups can fail for a moment."
+            "That reloads systemd-resolved, so lookups can fail for a moment."
     elif [ "$1" = resolved ] && ! is_resolved_current; then
-        report warning "the name servers or cache settings of systemd-resolved have changed, and may not apply" "$remedy"
+        report warning "systemd-resolved has new name servers or cache settings, which may not apply" "$remedy"
     elif is_dhclient_hook_outdated; then
         report warning "the hook of dhclient is from another release, and may ignore DHCPv6" "$remedy"
     fi

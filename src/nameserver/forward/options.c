@@ -287,4 +287,4 @@ const struct config_section forward_section = {
             "[dns] may query that subdomain, and its queries are forwarded without the RD flag. The special-use "
             "domains localhost, invalid, onion and local, and the reverse zones of private addresses, are not sent to "
             "well-known public resolvers unless a named section covers them. Without another upstream they are "
-            "answered locally."};
+            "answered locally. The local resolver of a host has other defaults; see rollcall-resolver(8)."};

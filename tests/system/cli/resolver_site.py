@@ -74,6 +74,7 @@ class ResolverSite(contextlib.ExitStack):
             pytest.skip(reason)
         tools.Tool("musl-gcc")
         self.lan = self.enter_context(contextlib.closing(hosts.Hosts(5)))
+        self.name_servers = {}  # by address
         self.add_name_server(1, PUBLIC | BLOCKED | INTERNAL)
         self.add_name_server(2, PUBLIC | BLOCKED | LAB)
         self.add_name_server(4, PUBLIC | UNFILTERED | LAB)
@@ -85,7 +86,8 @@ class ResolverSite(contextlib.ExitStack):
 
     def add_name_server(self, number, records, port=53):
         self.enter_context(self.lan[number])  # It must also be closed in its namespace.
-        self.enter_context(Upstream(serve(records), host=self.lan[number].address, port=port))
+        address = self.lan[number].address
+        self.name_servers[address] = self.enter_context(Upstream(serve(records), host=address, port=port))
 
     def start_server(self, config=""):
         with self.lan[3]:

@@ -24,6 +24,28 @@ add chain ip nat postrouting { type nat hook postrouting priority 100; }
 add rule ip nat postrouting ip saddr 172.17.0.0/16 oifname != docker0 masquerade
 """
 NGINX_CONF = "events {} http { access_log off; upstream late { server late.service.local; } }"
+# Prints each way in which its user can bind the resolver's address, and keeps the sockets for argv[1] seconds.
+INTRUDER = """import itertools, sys, time
+from socket import *
+kept = []
+for kind, (family, address), device in itertools.product(
+        [SOCK_DGRAM, SOCK_STREAM], [(AF_INET, "127.0.0.80"), (AF_INET6, "::ffff:127.0.0.80")], [b"", b"lo"]):
+    try:
+        s = socket(family, kind)
+        for option, value in (SO_REUSEADDR, 1), (SO_REUSEPORT, 1), (SO_BINDTODEVICE, device):
+            s.setsockopt(SOL_SOCKET, option, value)
+        s.bind((address, 53))
+        if kind == SOCK_STREAM:
+            s.listen()
+        else:
+            kept.append(s)
+        print(kind.name, address, device, flush=True)
+    except OSError:
+        pass
+s.close()
+time.sleep(int(sys.argv[1]))
+"""
+INTRUDE = "setpriv --reuid 65534 /usr/bin/python3 /etc/intruder.py"
 # Like Debian's unit, this one tests the configuration first, and has no Restart=.
 NGINX_UNIT = """[Service]
 Type=forking
@@ -103,6 +125,40 @@ def test_a_resolver_that_cannot_start_takes_no_name_away(site, host):
     host.run(f"rm -r {host.etc}/resolver/conf.d; {ENABLE}; {spoil}")
     host.refusal("systemctl restart rollcall-resolver")
     assert_all_resolve(site)
+
+
+def allow_low_ports(site):
+    site.write("/etc/intruder.py", INTRUDER)
+    site.host.run("echo 0 >/proc/sys/net/ipv4/ip_unprivileged_port_start")
+
+
+def test_no_user_can_bind_the_resolvers_address(site, host):
+    allow_low_ports(site)
+    assert "SOCK_DGRAM" in host.run(f"{INTRUDE} 0")
+    spoil = f"mkdir {host.etc}/resolver/conf.d; echo nonsense >{host.etc}/resolver/conf.d/own.conf"
+    for event in ENABLE, "systemctl daemon-reexec", "systemctl stop rollcall-resolver rollcall-relay", spoil:
+        assert host.run(f"{event}; {INTRUDE} 0") == "", event
+
+    host.power_cycle()  # Only the relay starts.
+    site.wait_for_services()
+    assert host.run(f"{INTRUDE} 0") == ""
+    assert_all_resolve(site)
+
+
+def test_a_user_who_has_bound_the_address_first_is_found(site, host):
+    allow_low_ports(site)
+    site.start_unit("intruder", f"{INTRUDE} 3600")
+    wait_until(lambda: "SOCK_STREAM 127" in host.run("cat /run/services.log") and not host.run("ss -Htl"))
+    before = site.settings()
+    assert "user 65534 has bound 127.0.0.80:53" in host.refusal(ENABLE)
+    assert site.settings() == before
+
+    host.run(f"systemctl stop intruder; {ENABLE}")
+    assert site.complaints() == ""
+    host.run("""systemctl stop rollcall-{resolver,containers}.socket rollcall-{resolver,relay}
+        systemctl start rollcall-resolver.socket intruder""")
+    wait_until(lambda: "uid:65534" in host.run("ss -uane"))
+    assert "error: user 65534 has bound" in host.attempt("rollcall resolver check").stdout
 
 
 @pytest.mark.parametrize("listen", ["0.0.0.0:53", "127.0.0.1:8600"])

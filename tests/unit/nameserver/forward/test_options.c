@@ -58,6 +58,21 @@ static void upstreams_are_addresses_hosts_or_files(void **state)
                   "disable forwarding, set upstreams = no");
 }
 
+static uint32_t timeout_ms_of(const char *text)
+{
+    struct config *c = config_accept(text);
+    uint32_t timeout_ms = forward_config(c)->timeout_ms;
+    config_free(c);
+    return timeout_ms;
+}
+
+static void the_local_resolver_waits_longer_unless_its_timeout_is_set(void **state)
+{
+    assert_int_equal(timeout_ms_of("[dns]\ndomain = rollcall-resolver.invalid\n"), 7000);
+    assert_int_equal(timeout_ms_of("[dns]\ndomain = rollcall-resolver.invalid\n[forward]\ntimeout = 4s\n"), 4000);
+    assert_int_equal(timeout_ms_of("[dns]\ndomain = other.invalid\n"), 4000);
+}
+
 static void domain_sections_are_validated(void **state)
 {
     config_reject("[forward corp.example]\n",
@@ -159,6 +174,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(forward_options_match_the_specification),
         cmocka_unit_test(upstreams_are_addresses_hosts_or_files),
+        cmocka_unit_test(the_local_resolver_waits_longer_unless_its_timeout_is_set),
         cmocka_unit_test(domain_sections_are_validated),
         cmocka_unit_test(failover_refers_to_cluster_sections),
         cmocka_unit_test(upstream_needs_a_port_and_a_limited_length),
