@@ -59,7 +59,7 @@ before-install:
 .PHONY: check-packages check-cluster check-resolver check-container check-arm64 check-oldest
 check-cluster:
 	$(srcdir)/tests/install/cluster
-check-resolver:
+check-resolver: check-twins
 	$(srcdir)/tests/install/resolver
 check-packages:
 	$(srcdir)/tests/install/packages

@@ -125,6 +125,11 @@ NAMES_SEEDS = 1 1000
 check-names: tests/sim/test_names_random$(EXEEXT)
 	tests/sim/test_names_random $(NAMES_SEEDS)
 
+# Twin hosts with and without the local resolver, under faults of their name servers. One seed prints every lookup.
+.PHONY: check-twins
+check-twins: rollcalld
+	ROLLCALL_TESTS_REQUIRED=1 $(srcdir)/tests/system/run -s -m soak $(srcdir)/tests/system/nameserver/forward/test_twins.py
+
 # Hostile names through stores, reloads, exports and backups. CI runs these seeds.
 JOURNEY_SEEDS = 1 400
 .PHONY: check-journeys

@@ -1,5 +1,6 @@
 """A fake upstream name server on loopback. The test defines its responses and can inspect the queries it received."""
 
+import contextlib
 import socket
 import struct
 import threading
@@ -37,11 +38,13 @@ class Upstream:
     """A context manager that serves UDP and TCP at `address` ("127.0.0.1:PORT").
 
     `handler` is called with each query, a dns.message.Message with an added `transport` attribute. It returns a
-    response, raw bytes, a list of these, or None. `queries` records (query, "udp" or "tcp", source port)."""
+    response, raw bytes, a list of these, or None. `queries` records (query, "udp" or "tcp", source port).
+    UDP responses are held back for `delay_s`, without delaying later queries."""
 
     def __init__(self, handler=found, host="127.0.0.1", port=0):
         self.handler = handler
         self.queries = []
+        self.delay_s = 0
         self._listen(host, port)
         self.address = f"{host}:{self.udp.getsockname()[1]}"
         self.is_closed = False
@@ -102,7 +105,14 @@ class Upstream:
             if self.is_closed:
                 return
             for answer in self._answers(packet, "udp", peer[1]):
-                self.udp.sendto(answer, peer)
+                if self.delay_s:
+                    threading.Timer(self.delay_s, self._send_late, (answer, peer)).start()
+                else:
+                    self.udp.sendto(answer, peer)
+
+    def _send_late(self, answer, peer):
+        with contextlib.suppress(OSError):  # The server may have been closed meanwhile.
+            self.udp.sendto(answer, peer)
 
     def _serve_tcp(self):
         while True:

@@ -19,7 +19,7 @@ import dns.rcode
 
 from dns_client import records
 from drill_judge import SAMPLE_S, Alert, Lookup, Sample
-from local_resolver import MuslClients, look_up_with_glibc
+from local_resolver import Clients, build_musl_client, look_up_with_glibc
 
 REACH_S = 1      # A host that acknowledges nothing for this long is dead.
 RESOLVE_S = 5    # A resolver gives up on a server after this time.
@@ -102,7 +102,7 @@ class Observer(threading.Thread):
         self.samples, self.stopping = [], threading.Event()
         self.resolver, self.lookups = resolver, []
         self.pool = concurrent.futures.ThreadPoolExecutor(16)
-        self.musl = MuslClients(resolver.directory)
+        self.musl = Clients(build_musl_client(resolver.directory))
         self.libraries = {"glibc": look_up_with_glibc, "musl": self.musl.look_up}
 
     def reaches(self, address):

@@ -22,16 +22,38 @@ plan_resolver {STATUS}
 
 def generate(parts, servers, upstream):
     """Returns the addresses that the resolver adds to the host, the host's resolv.conf, and the configuration.
-    `parts` is the directory of the set-up shell."""
+    `parts` is the directory of the set-up shell. `upstream` is the host's name server, or its whole resolv.conf."""
+    original = upstream if "\n" in upstream else f"nameserver {upstream}\n"
+
     def run(commands):
         command = ["bash", "-c", PLAN + commands, parts, *servers]
-        return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
+        return subprocess.run(command, input=original, stdout=subprocess.PIPE, text=True, check=True).stdout
 
-    return (run('echo "${container_addresses[@]}"').split(), run(f"with_block <(echo nameserver {upstream})"),
+    return (run('echo "${container_addresses[@]}"').split(), run("with_block <(cat)"),
             run('print_resolver_config "${name_servers[@]}"'))
 
 
-class LocalResolver:
+class StubResolver:
+    """The files of a host's C library, which are kept in `directory`."""
+
+    def __init__(self, directory, resolv_conf):
+        self.directory = pathlib.Path(directory)
+        (self.directory / "resolv.conf").write_text(resolv_conf)
+        (self.directory / "nsswitch.conf").write_text("hosts: files dns\n")
+
+    def adopt_thread(self):
+        """Makes getaddrinfo use this host's files in the calling thread, and in the threads that it starts."""
+        libc = ctypes.CDLL(None, use_errno=True)
+        if libc.unshare(NEW_MOUNTS) != 0:
+            raise OSError(ctypes.get_errno(), "unshare")
+        subprocess.run(["mount", "--make-rprivate", "/"], check=True)
+        for name in ("resolv.conf", "nsswitch.conf"):
+            subprocess.run(["mount", "--bind", self.directory / name, f"/etc/{name}"], check=True)
+        if os.path.isdir("/run/nscd"):
+            subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run/nscd"], check=True)
+
+
+class LocalResolver(StubResolver):
     """Needs a network namespace, because it uses port 53. `directory` receives the host's resolv.conf.
 
     With `release`, a directory of tests/lib/old_release, that release sets the host up and runs the resolver."""
@@ -39,9 +61,7 @@ class LocalResolver:
     def __init__(self, directory, servers, upstream, release=None):
         parts = f"{release}/source/src/cli/setup" if release else source_path("src/cli/setup")
         self.addresses, resolv_conf, config = generate(parts, servers, upstream)
-        self.directory = pathlib.Path(directory)
-        (self.directory / "resolv.conf").write_text(resolv_conf)
-        (self.directory / "nsswitch.conf").write_text("hosts: files dns\n")
+        super().__init__(directory, resolv_conf)
         self.server = Server(config=config, dev=False, dns=None, registry=None, http=None,
                              options={"forward.upstreams": self.directory / "resolv.conf"}, programs=release)
 
@@ -54,17 +74,6 @@ class LocalResolver:
     def __exit__(self, *_):
         self.server.stop()
         self.server.clean()
-
-    def adopt_thread(self):
-        """Makes getaddrinfo use this host's files in the calling thread, and in the threads that it starts."""
-        libc = ctypes.CDLL(None, use_errno=True)
-        if libc.unshare(NEW_MOUNTS) != 0:
-            raise OSError(ctypes.get_errno(), "unshare")
-        subprocess.run(["mount", "--make-rprivate", "/"], check=True)
-        for name in ("resolv.conf", "nsswitch.conf"):
-            subprocess.run(["mount", "--bind", self.directory / name, f"/etc/{name}"], check=True)
-        if os.path.isdir("/run/nscd"):
-            subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run/nscd"], check=True)
 
 
 def look_up_with_glibc(name):
@@ -82,20 +91,24 @@ def build_musl_client(directory):
     return program
 
 
-class MuslClients:
-    """Runs one client for each calling thread, in that thread's namespaces."""
+class Clients:
+    """Runs a program like look_up.c for each calling thread, in that thread's namespaces."""
 
-    def __init__(self, directory):
-        self.program, self.processes = build_musl_client(directory), {}
+    def __init__(self, program):
+        self.program, self.processes = program, {}
 
-    def look_up(self, name):
-        """Returns the same as look_up_with_glibc()."""
+    def ask(self, name):
+        """Returns the program's line of output."""
         thread = threading.current_thread()
         if thread not in self.processes:
             self.processes[thread] = subprocess.Popen(self.program, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                                       text=True)
         print(name, file=self.processes[thread].stdin, flush=True)
-        line = self.processes[thread].stdout.readline()
+        return self.processes[thread].stdout.readline()
+
+    def look_up(self, name):
+        """Returns the same as look_up_with_glibc()."""
+        line = self.ask(name)
         return None if line in ("failed\n", "") else frozenset(line.split())
 
     def close(self):
