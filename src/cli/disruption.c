@@ -9,6 +9,7 @@
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "client/cmdline/screen.h"
+#include "model/registry/override/override.h"
 #include "model/spec/spec.h"
 
 /* Some instances of a listing, which it borrows. */
@@ -171,7 +172,10 @@ static void await_one_of(struct assessment *a, struct instance_subset candidates
 static void await_new_probes(struct assessment *a, struct instance_subset targets)
 {
     for (size_t i = 0; i < targets.n; i++) {
-        if (!is_drained(targets.items[i]))
+        bool has_own_drain = reply_field_is_true(targets.items[i], "draining");
+        bool has_host_drain = reply_field(targets.items[i], "host_drain") != NULL;
+        bool is_released = a->scope->host != NULL ? has_host_drain && !has_own_drain : has_own_drain && !has_host_drain;
+        if (!is_released)
             continue;
         const struct reply *instance = owners_view(a, targets.items[i]);
         if (passes_checks(instance) && (uint64_t)reply_field_number(instance, "passed_ms", 0) > a->waited_ms) {
@@ -181,7 +185,13 @@ static void await_new_probes(struct assessment *a, struct instance_subset target
     }
 }
 
-/* Awaits the service if an instance has crashed or expired, and still has its alert. */
+/* Returns whether the alert is that of an instance which has crashed or expired. */
+static bool is_loss(const struct reply *alert)
+{
+    const char *event = reply_field_text(alert, "event", "");
+    return (strcmp(event, "crashed") == 0 || strcmp(event, "expired") == 0) && reply_field_is_true(alert, "gone");
+}
+
 static int await_replacement(struct assessment *a)
 {
     struct reply alerts;
@@ -189,11 +199,8 @@ static int await_replacement(struct assessment *a)
     if (status != CLI_OK)
         return status;
     for (size_t i = 0; i < alerts.n; i++) {
-        const struct reply *alert = &alerts.items[i];
-        const char *event = reply_field_text(alert, "event", "");
-        bool is_loss = strcmp(event, "crashed") == 0 || strcmp(event, "expired") == 0;
-        if (is_loss && reply_field_is_true(alert, "gone")) {
-            add_awaited(a, id_of(alert), event);
+        if (is_loss(&alerts.items[i])) {
+            add_awaited(a, id_of(&alerts.items[i]), reply_field_text(&alerts.items[i], "event", ""));
             break;
         }
     }
@@ -256,6 +263,8 @@ static int judge_service(struct assessment *a, struct instance_subset targets, s
         return CLI_OK;
     }
     if (a->question == DISRUPTION_IS_RELEASED) {
+        if (targets.n > 0)
+            screen_text(next_item(&a->out->released), a->service);
         await_one_of(a, targets);
         return CLI_OK;
     }
@@ -294,11 +303,10 @@ static int assess_service(struct assessment *a, const char **ids, size_t n)
             continue;
         }
         a->out->n_targets++;
+        a->out->n_undrained += !is_drained(instance);
         if (a->question != DISRUPTION_IS_RELEASED || !is_drained(instance))
             targets.items[targets.n++] = instance;
     }
-    if (a->question == DISRUPTION_IS_RELEASED && targets.n > 0)
-        screen_text(next_item(&a->out->released), a->service);
     if (!match_exception(a))
         status = judge_service(a, targets, others);
     free(targets.items);
@@ -307,6 +315,35 @@ static int assess_service(struct assessment *a, const char **ids, size_t n)
     reply_fini(&a->owner_listing);
     reply_fini(&listing);
     return status;
+}
+
+static bool lists_service(const struct reply *listing, const char *service)
+{
+    for (size_t i = 0; i < listing->n; i++)
+        if (label_equal(reply_field_text(&listing->items[i], "service", ""), service))
+            return true;
+    return false;
+}
+
+/* Awaits each service that the host's listing lacks because its instance there has crashed or expired. */
+static int await_lost_services(struct assessment *a, const struct reply *listing)
+{
+    struct override_host host;
+    struct reply alerts;
+    if (override_host_parse(a->scope->host, &host, NULL) != 0)
+        return CLI_OK;
+    int status = cli_request(a->cli, (const char *const[]){"ALERTS"}, 1, REPLY_LIST, &alerts);
+    if (status != CLI_OK)
+        return status;
+    for (size_t i = 0; i < alerts.n; i++) {
+        const struct reply *alert = &alerts.items[i];
+        bool is_on_host = check_tags_contain(reply_field_text(alert, "address", ""), host.text + host.prefix_len);
+        a->service = reply_field_text(alert, "service", "");
+        if (is_loss(alert) && is_on_host && !lists_service(listing, a->service) && !match_exception(a))
+            add_awaited(a, id_of(alert), reply_field_text(alert, "event", ""));
+    }
+    reply_fini(&alerts);
+    return CLI_OK;
 }
 
 /* Judges each service of the host. Its listing keeps the instances of a service together. */
@@ -325,6 +362,8 @@ static int assess_host(struct assessment *a)
             ids[n++] = id_of(&listing.items[i++]);
         status = assess_service(a, ids, n);
     }
+    if (status == CLI_OK && a->question == DISRUPTION_IS_RELEASED)
+        status = await_lost_services(a, &listing);
     free(ids);
     reply_fini(&listing);
     return status;

@@ -22,7 +22,8 @@ struct disruption_scope {
 /* Each list is text for people, with commas between its items. */
 struct disruption {
     size_t n_targets;    /* including those of excepted services */
-    struct buf released; /* the services with a target that has no drain; likewise */
+    size_t n_undrained;  /* targets without any drain; likewise */
+    struct buf released; /* the other services that have such a target */
     struct buf awaited;  /* the services that the question awaits, each with a reason */
     struct buf unproven; /* the instances that count as working because of their grade alone */
     struct buf emptied;  /* the services and check tags in which only targets are up, if any instance is */

@@ -12,6 +12,7 @@ static void write_alert(struct writer *w, const struct render_context *context, 
 {
     const struct alert_event *event = &alert->newest->event;
     uint64_t now_us = context->time->wall_us;
+    char address[ADDRESS_TEXT_MAX];
 
     writer_open_map(w, NULL);
     alert_event_write(w, event);
@@ -19,6 +20,7 @@ static void write_alert(struct writer *w, const struct render_context *context, 
     writer_bool(w, "gone", alert_is_loss(context->alerts, alert) || host_alert_is_gone(context->alerts, alert));
     writer_bool(w, "silenced", alert->is_silenced);
     writer_text(w, "author", event->spec != NULL ? spec_author(event->spec) : NULL);
+    writer_text(w, "address", event->spec != NULL ? spec_address(event->spec, address) : NULL);
     writer_close_map(w);
 }
 

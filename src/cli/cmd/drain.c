@@ -254,16 +254,16 @@ static void describe_wait(enum disruption_question question, struct disruption *
     static const char *const subjects[] = {[DISRUPTION_MAY_DRAIN] = "another working instance",
                                            [DISRUPTION_MAY_RELEASE] = "a new probe",
                                            [DISRUPTION_IS_RELEASED] = "a working instance"};
-    if (question == DISRUPTION_IS_RELEASED && d->n_targets == 0)
-        buf_puts(out, "an instance to register");
-    else if (d->awaited.len > 0)
+    if (d->awaited.len > 0)
         buf_printf(out, "%s of %s", subjects[question], buf_cstr(&d->awaited));
+    else if (question == DISRUPTION_IS_RELEASED && d->n_targets == 0)
+        buf_puts(out, "an instance to register");
 }
 
 /* One command line may serve hosts with different services, so this matters only once the command waits. */
 static void warn_of_unmatched(const struct disruption_scope *scope, const struct disruption *d)
 {
-    for (size_t i = 0; i < scope->n_excepted; i++)
+    for (size_t i = 0; i < scope->n_excepted && d->n_targets > 0; i++)
         if (!d->is_matched[i])
             cli_fail(CLI_OK, "warning: --except %s matches none of the affected services", scope->excepted[i]);
 }
@@ -290,7 +290,7 @@ static int await_services(struct cli *cli, const struct drain_request *request, 
         if (status == CLI_OK) {
             struct buf awaited = {0};
             describe_wait(question, d, &awaited);
-            if (awaited.len > 0 && announced.len == 0 && d->n_targets > 0)
+            if (awaited.len > 0 && announced.len == 0 && question != DISRUPTION_MAY_RELEASE)
                 warn_of_unmatched(&request->scope, d);
             if (awaited.len > 0 && strcmp(buf_cstr(&awaited), buf_cstr(&announced)) != 0)
                 cli_fail(CLI_OK, "waiting for %s", buf_cstr(&awaited));
@@ -359,7 +359,7 @@ static int release_and_await(struct cli *cli, struct drain_request *request)
     status = await_services(cli, request, DISRUPTION_IS_RELEASED, &d);
     if (status == CLI_OK && !cli->is_json && d.released.len > 0)
         printf("back in service: %s\n", buf_cstr(&d.released));
-    else if (status == CLI_OK)
+    else if (status == CLI_OK && d.n_undrained == 0)
         print_success(cli, "still out of service, because of another drain");
     disruption_fini(&d);
     return status;

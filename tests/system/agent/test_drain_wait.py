@@ -264,12 +264,16 @@ def test_a_lost_instance_counts_while_it_has_its_alert(server, loss):
     assert not waits(s, "web", one)
 
 
-def test_a_release_that_crashes_at_its_start_stops_the_next_drain(server):
+def test_a_release_that_crashes_at_its_start_stops_at_the_first_host(server):
     s = server()
     register(s, "web", TWO), register(s, "db", ONE)
     s.cli("drain", "--host", ONE)
     assert s.cli("run", "--service", "web", "--address", ONE, "--port", PORT, "--", "false", check=False).returncode
-    assert s.cli("drain", "--host", ONE, "--off", "--wait").stdout.splitlines()[-1] == "back in service: db"
+    release = "drain", "--off", *NO_WAIT, "--host"
+    done = s.cli(*release, ONE, check=False)
+    assert done.returncode == REFUSED and "a working instance of web" in done.stderr
+    assert s.cli(*release, ONE, "--except", "web").stdout.splitlines()[-1] == "back in service: db"
+    assert s.cli(*release, TWO).stdout.splitlines()[-1] == "back in service: web"
     assert waits(s, "--host", TWO)
 
 
@@ -299,7 +303,7 @@ def test_off_waits_for_each_service_among_the_released_instances(server):
         release.signal(signal.SIGCONT)
         release.wait_error(f"waiting for a working instance of web ({one}: critical)\n")
         s.call("REPORT", "web", one, "PASSING")
-        assert release.end() == 0 and release.lines()[-1] == "back in service: web, db"
+        assert release.end() == 0 and release.lines()[-1] == "back in service: web"
     s.call("HOST", ONE, "DRAIN")
     assert "still out of service" in s.cli("drain", "--off", *NO_WAIT, "web", one).stdout
 

@@ -164,6 +164,7 @@ const struct api_type api_native_types[] = {
         {"age_ms", "optional integer", "This member and the following ones are only in the list of active alerts."},
         {"gone", "optional boolean", "Its subject is no longer registered, so it can be dismissed."},
         {"silenced", "optional boolean", NULL},
+        {"address", "optional null or string", "That of the instance."},
         {"author", "optional null or string", "That of the instance."})},
 
     /* DNS queries */
