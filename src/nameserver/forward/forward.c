@@ -143,7 +143,7 @@ static void inflight_begin(struct forward *f, struct forward_inflight *inflight,
                            uint64_t now_ms)
 {
     inflight->route = route;
-    inflight->query.is_live = route != NULL && route->is_live;
+    forward_query_set_route(f, &inflight->query, route);
     inflight->servers = inflight->untried = forward_eligible_servers(f, &inflight->query, route);
     inflight->n_attempts = inflight->round = 0;
     inflight->force_tcp = inflight->omits_opt = false;
@@ -319,7 +319,7 @@ void forward_complete(struct forward *f, struct forward_inflight *inflight, uint
     bool needs_probe = suggests_loop(inflight, packet);
     struct list unserved;
     list_init(&unserved);
-    if (f->options.is_behind_cache && inflight->query.is_live)
+    if (f->options.is_behind_cache && inflight->query.is_live && !inflight->query.is_backup)
         forward_clear_ttls(packet, len, inflight->query.end);
     inflight_end(f, inflight);
     LIST_WHILE_FIRST (struct forward_waiter, w, &inflight->waiters, link) {
@@ -366,7 +366,7 @@ static uint32_t timeout_for(const struct forward *f, const struct forward_query 
     if (route->is_cluster)
         timeout_ms = MIN(timeout_ms, CLUSTER_MS);
     if (forward_cache_has_stale(f->cache, query, now_ms))
-        timeout_ms = MIN(timeout_ms, route->is_live ? LIVE_WAIT_MS : STALE_WAIT_MS);
+        timeout_ms = MIN(timeout_ms, query->is_live ? LIVE_WAIT_MS : STALE_WAIT_MS);
     else if (route->is_live && forward_servers_are_silent(f, route->servers, now_ms))
         timeout_ms = MIN(timeout_ms, LIVE_WAIT_MS);
     return timeout_ms;
@@ -379,7 +379,7 @@ static struct forward_inflight *inflight_start(struct forward *f, const struct f
 {
     struct forward_inflight *inflight = inflight_new(f);
     inflight->query = *query;
-    inflight->query.is_live = route->is_live;
+    forward_query_set_route(f, &inflight->query, route);
     inflight->bucket = bucket;
     inflight->generation = f->generation;
     inflight->domain_len = route->domain.len;

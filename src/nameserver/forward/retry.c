@@ -372,7 +372,7 @@ void forward_attempt_joined(struct forward *f, const struct forward_waiter *w, u
 static void cache_response(struct forward *f, const struct forward_inflight *inflight, const uint8_t *packet,
                            size_t len, bool is_spare, uint64_t now_ms)
 {
-    if (forward_inflight_is_flushed(f, inflight))
+    if (forward_inflight_is_flushed(f, inflight) || (is_spare && inflight->query.is_backup))
         return;
     bool is_partial = forward_chain_is_partial(f, &inflight->query, packet, len);
     forward_cache_put(f->cache, &inflight->query, packet, len, is_partial, now_ms);
@@ -552,8 +552,12 @@ static void handle_usable(struct forward *f, struct forward_inflight *inflight, 
 {
     forward_loop_mark_usable(f, &inflight->query, server);
     end_race(f, inflight, now_ms);
-    counter_add(&f->counters.answered, 1);
     bool is_spare = inflight->route->is_ordered && server != __builtin_ctz(inflight->servers);
+    if (is_spare && inflight->query.is_backup && forward_cache_has_stale(f->cache, &inflight->query, now_ms)) {
+        forward_fail(f, inflight, FORWARD_NO_EDE, now_ms); /* The backup is what the first upstream has said. */
+        return;
+    }
+    counter_add(&f->counters.answered, 1);
     cache_response(f, inflight, packet, len, is_spare, now_ms);
     forward_complete(f, inflight, packet, len, now_ms);
 }

@@ -17,7 +17,7 @@
 void forward_query_make(struct forward_query *out, const struct parsed_query *q, const uint8_t *packet, bool is_tcp)
 {
     out->is_tcp = is_tcp;
-    out->is_live = false;
+    out->is_live = out->is_backup = false;
     out->len = out->end = q->end;
     memcpy(out->bytes + DNS_HEADER_LEN, q->exact, q->name_len);
     size_t type_at = (size_t)q->end - DNS_QUESTION_FIXED;
@@ -75,7 +75,7 @@ bool forward_query_rename(const struct forward_query *q, size_t suffix_len, cons
     memcpy(out->bytes + new_name_end, q->bytes + name_end, tail_len);
     dns_clear_flags(out->bytes, DNS_RD);
     out->is_tcp = q->is_tcp;
-    out->is_live = false;
+    out->is_live = out->is_backup = false;
     out->end = (uint16_t)(new_name_end + DNS_QUESTION_FIXED);
     out->len = (uint16_t)(new_name_end + tail_len);
     return true;

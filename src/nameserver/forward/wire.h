@@ -22,6 +22,7 @@ struct forward_query {
     uint16_t len, end;                /* `end` is the offset after the question; it is below `len` if an OPT follows. */
     bool is_tcp;                      /* The client used TCP, so the query is forwarded over TCP. */
     bool is_live;                     /* Selects the cache entry of a live route. A new query has it clear. */
+    bool is_backup;                   /* With is_live: that entry is only a backup; see forward_keeps_backups. */
     uint8_t bytes[FORWARD_QUERY_MAX]; /* The query in wire format, with ID 0. */
 };
 

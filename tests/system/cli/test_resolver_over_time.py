@@ -11,7 +11,7 @@ import tools
 from resolver_site import (DISABLE, ENABLE, INTERNAL, OPEN_DNS, RESOLV_CONF, ROUTER, WEB, WEB_ADDRESS, ResolverSite,
                            serve)
 from source_tree import source_path
-from upstream import failed
+from upstream import drop, failed
 from waiting import wait_until
 
 pytestmark = pytest.mark.third_party
@@ -99,6 +99,17 @@ def test_systemd_resolved_caches_other_names_but_no_services(site):
     assert site.resolves(WEB, WEB_ADDRESS)
     site.server.stop()
     assert site.resolves(WEB, WEB_ADDRESS)
+
+
+def test_known_names_outlast_an_outage_behind_systemd_resolved(site):
+    """An unanswered query moves systemd-resolved to our next address, and that empties its cache."""
+    site.start_resolved()
+    site.host.run(ENABLE)
+    publish(site, OLD_ADDRESS)
+    assert site.resolves(NEW, OLD_ADDRESS)
+    site.name_servers[ROUTER].handler = drop
+    site.host.run("dig +tries=1 +time=8 unknown.corp.example || :")
+    assert site.resolves(NEW, OLD_ADDRESS)
 
 
 @pytest.mark.parametrize("settings", ["Cache=no", pytest.param("DNS=127.0.0.1\nDomains=~.", marks=pytest.mark.soak)],

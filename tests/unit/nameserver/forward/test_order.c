@@ -434,6 +434,39 @@ static void disabled_cache_keeps_no_failure(void **state)
     upstreams_expect(&u, "0 a\n20 www SERVFAIL\n20 a\n40 www NOERROR\n40 a\n60 www NOERROR\n");
 }
 
+static void backup_stands_in_for_the_first_upstream_within_its_ttl(void **state)
+{
+    setup_local_resolver(2);
+    u.o.is_behind_cache = true;
+    upstreams_configure(&u);
+    resolve("www", 100);
+    resolve("www", 100);
+    upstreams_expect(&u, "0 a\n20 www NOERROR\n100 a\n120 www NOERROR\n");
+    silence_first(16000);
+    resolve("www", 1000);
+    upstreams_expect(&u, "0 a\n200 b\n220 www NOERROR\n");
+    silence_first(48000);
+    resolve("www", 1000);
+    upstreams_expect(&u, "0 a\n200 b\n220 www NXDOMAIN\n");
+}
+
+static void denials_and_responses_of_spares_leave_no_backup(void **state)
+{
+    setup_local_resolver(2);
+    u.o.is_behind_cache = true;
+    upstreams_configure(&u);
+    resolve("www", 100);
+    u.servers[0] = (struct upstream){.delay_ms = 20, .rcode = DNS_NXDOMAIN, .soa_minimum_s = 60};
+    resolve("www", 100);
+    u.servers[0].rcode = DNS_SERVFAIL;
+    u.servers[1] = (struct upstream){.delay_ms = 20, .ttl_s = 60};
+    resolve("www", 100);
+    assert_int_equal(dns_rcode(u.response), DNS_NOERROR);
+    u.servers[1].rcode = DNS_SERVFAIL;
+    resolve("www", 100);
+    assert_int_equal(dns_rcode(u.response), DNS_SERVFAIL);
+}
+
 static void services_fail_over_and_go_stale_without_a_cache(void **state)
 {
     setup_local_resolver(1);
@@ -515,6 +548,8 @@ int main(void)
         TEST(only_responses_of_spares_expire_after_five_seconds),
         TEST(fastest_upstream_of_an_unordered_route_is_no_spare),
         TEST(disabled_cache_keeps_no_failure),
+        TEST(backup_stands_in_for_the_first_upstream_within_its_ttl),
+        TEST(denials_and_responses_of_spares_leave_no_backup),
         TEST(services_fail_over_and_go_stale_without_a_cache),
         TEST(slow_coalesced_query_starts_a_loop_probe),
         TEST(unanswered_loop_probe_begins_no_silence),
