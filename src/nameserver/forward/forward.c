@@ -338,6 +338,20 @@ void forward_complete(struct forward *f, struct forward_inflight *inflight, uint
         forward_loop_probe(f, servers, now_ms);
 }
 
+/* Ends a query with the stale response in f->scratch. If a client has had its backup after the short wait, the upstream
+ * may only be slow, so a background query gives it the full time to replace that. */
+static void complete_with_stale(struct forward *f, struct forward_inflight *inflight, size_t len, bool has_timed_out,
+                                uint64_t now_ms)
+{
+    const struct forward_query query = inflight->query;
+    const struct forward_route *route = inflight->route;
+    bool needs_refresh = query.is_backup && has_timed_out && !inflight->is_background;
+    counter_add(&f->counters.stale, 1);
+    forward_complete(f, inflight, f->scratch, len, now_ms);
+    if (needs_refresh)
+        forward_start_background(f, &query, route, now_ms);
+}
+
 void forward_fail(struct forward *f, struct forward_inflight *inflight, int ede, uint64_t now_ms)
 {
     struct forward_cached cached;
@@ -349,8 +363,7 @@ void forward_fail(struct forward *f, struct forward_inflight *inflight, int ede,
     size_t stale_len = forward_cache_get(f->cache, &inflight->query, now_ms, f->scratch, sizeof(f->scratch), &cached);
     inflight->is_stale = stale_len > 0;
     if (inflight->is_stale) {
-        counter_add(&f->counters.stale, 1);
-        forward_complete(f, inflight, f->scratch, stale_len, now_ms);
+        complete_with_stale(f, inflight, stale_len, ede == EDE_NO_REACHABLE_AUTHORITY, now_ms);
         return;
     }
     uint8_t packet[DNS_UDP_MIN];
@@ -415,6 +428,8 @@ void forward_start_background(struct forward *f, const struct forward_query *que
     counter_add(&f->counters.prefetched, 1);
     struct forward_inflight *inflight = inflight_start(f, query, route, FORWARD_BUCKETS, now_ms);
     inflight->is_background = true;
+    if (inflight->query.is_backup) /* No client waits for it. */
+        inflight->deadline_ms = now_ms + f->options.timeout_ms - EARLY_MS;
     f->n_background++;
 }
 

@@ -450,6 +450,19 @@ static void backup_stands_in_for_the_first_upstream_within_its_ttl(void **state)
     upstreams_expect(&u, "0 a\n200 b\n220 www NXDOMAIN\n");
 }
 
+static void slow_first_upstream_replaces_the_backup(void **state)
+{
+    setup_local_resolver(1);
+    u.o.is_behind_cache = true;
+    upstreams_configure(&u);
+    resolve("www", 100);
+    u.servers[0] = (struct upstream){.delay_ms = 1000, .ttl_s = 60, .n_records = 1};
+    resolve("www", 10000);
+    assert_int_equal(dns_answer_count(u.response), 1);
+    resolve("www", 10000);
+    assert_int_equal(dns_answer_count(u.response), 2);
+}
+
 static void denials_and_responses_of_spares_leave_no_backup(void **state)
 {
     setup_local_resolver(2);
@@ -549,6 +562,7 @@ int main(void)
         TEST(fastest_upstream_of_an_unordered_route_is_no_spare),
         TEST(disabled_cache_keeps_no_failure),
         TEST(backup_stands_in_for_the_first_upstream_within_its_ttl),
+        TEST(slow_first_upstream_replaces_the_backup),
         TEST(denials_and_responses_of_spares_leave_no_backup),
         TEST(services_fail_over_and_go_stale_without_a_cache),
         TEST(slow_coalesced_query_starts_a_loop_probe),
