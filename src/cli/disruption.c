@@ -174,8 +174,8 @@ static void await_new_probes(struct assessment *a, struct instance_subset target
     for (size_t i = 0; i < targets.n; i++) {
         bool has_own_drain = reply_field_is_true(targets.items[i], "draining");
         bool has_host_drain = reply_field(targets.items[i], "host_drain") != NULL;
-        bool is_released = a->scope->host != NULL ? has_host_drain && !has_own_drain : has_own_drain && !has_host_drain;
-        if (!is_released)
+        bool has_other_drain = a->scope->host != NULL ? has_own_drain : has_host_drain;
+        if (has_other_drain || !is_drained(targets.items[i]))
             continue;
         const struct reply *instance = owners_view(a, targets.items[i]);
         if (passes_checks(instance) && (uint64_t)reply_field_number(instance, "passed_ms", 0) > a->waited_ms) {
@@ -185,11 +185,11 @@ static void await_new_probes(struct assessment *a, struct instance_subset target
     }
 }
 
-/* Returns whether the alert is that of an instance which has crashed or expired. */
+/* Returns whether the alert is that of an instance which has crashed or expired. It may have returned since. */
 static bool is_loss(const struct reply *alert)
 {
     const char *event = reply_field_text(alert, "event", "");
-    return (strcmp(event, "crashed") == 0 || strcmp(event, "expired") == 0) && reply_field_is_true(alert, "gone");
+    return strcmp(event, "crashed") == 0 || strcmp(event, "expired") == 0;
 }
 
 static int await_replacement(struct assessment *a)
@@ -199,7 +199,7 @@ static int await_replacement(struct assessment *a)
     if (status != CLI_OK)
         return status;
     for (size_t i = 0; i < alerts.n; i++) {
-        if (is_loss(&alerts.items[i])) {
+        if (is_loss(&alerts.items[i]) && reply_field_is_true(&alerts.items[i], "gone")) {
             add_awaited(a, id_of(&alerts.items[i]), reply_field_text(&alerts.items[i], "event", ""));
             break;
         }
@@ -330,16 +330,18 @@ static int await_lost_services(struct assessment *a, const struct reply *listing
 {
     struct override_host host;
     struct reply alerts;
-    if (override_host_parse(a->scope->host, &host, NULL) != 0)
+    const char *token_end = strchr(a->scope->host, '@');
+    if (override_host_parse(token_end != NULL ? token_end + 1 : a->scope->host, &host, NULL) != 0)
         return CLI_OK;
     int status = cli_request(a->cli, (const char *const[]){"ALERTS"}, 1, REPLY_LIST, &alerts);
     if (status != CLI_OK)
         return status;
     for (size_t i = 0; i < alerts.n; i++) {
         const struct reply *alert = &alerts.items[i];
-        bool is_on_host = check_tags_contain(reply_field_text(alert, "address", ""), host.text + host.prefix_len);
+        bool is_on_host = check_tags_contain(reply_field_text(alert, "address", ""), host.text);
         a->service = reply_field_text(alert, "service", "");
-        if (is_loss(alert) && is_on_host && !lists_service(listing, a->service) && !match_exception(a))
+        bool is_missing = is_loss(alert) && is_on_host && !lists_service(listing, a->service);
+        if (is_missing && !match_exception(a))
             add_awaited(a, id_of(alert), reply_field_text(alert, "event", ""));
     }
     reply_fini(&alerts);

@@ -264,16 +264,19 @@ def test_a_lost_instance_counts_while_it_has_its_alert(server, loss):
     assert not waits(s, "web", one)
 
 
-def test_a_release_that_crashes_at_its_start_stops_at_the_first_host(server):
+@pytest.mark.parametrize("host", [["--host", "127.0.0.1"], ["--self"]], ids=["--host", "--self"])
+def test_a_release_that_crashes_at_its_start_stops_at_the_first_host(server, host):
     s = server()
-    register(s, "web", TWO), register(s, "db", ONE)
-    s.cli("drain", "--host", ONE)
-    assert s.cli("run", "--service", "web", "--address", ONE, "--port", PORT, "--", "false", check=False).returncode
-    release = "drain", "--off", *NO_WAIT, "--host"
-    done = s.cli(*release, ONE, check=False)
-    assert done.returncode == REFUSED and "a working instance of web" in done.stderr
-    assert s.cli(*release, ONE, "--except", "web").stdout.splitlines()[-1] == "back in service: db"
-    assert s.cli(*release, TWO).stdout.splitlines()[-1] == "back in service: web"
+    register(s, "web", TWO)
+    release = "drain", "--off", *NO_WAIT
+    with CliProcess(s, "register", "--keep", "db", "127.0.0.1", 80) as db:
+        db.wait_line("registered")
+        s.cli("drain", *host)
+        assert s.cli("run", "--service", "web", "-a", "127.0.0.1", "-p", PORT, "--", "false", check=False).returncode
+        done = s.cli(*release, *host, check=False)
+        assert done.returncode == REFUSED and "a working instance of web" in done.stderr
+        assert s.cli(*release, *host, "--except", "web").stdout.splitlines()[-1] == "back in service: db"
+    assert s.cli(*release, "--host", TWO).stdout.splitlines()[-1] == "back in service: web"
     assert waits(s, "--host", TWO)
 
 
