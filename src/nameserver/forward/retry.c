@@ -640,15 +640,6 @@ void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t l
         handle_usable(f, inflight, server, packet, len, now_ms);
 }
 
-/* Returns true if the list of attempts is not empty, and all of them are loop probes. */
-static bool are_all_probes(const struct forward *f, const struct list *attempts)
-{
-    LIST_FOR_EACH (const struct forward_attempt, attempt, attempts, link)
-        if (attempt->inflight->route != &f->probe_route)
-            return false;
-    return !list_is_empty(attempts);
-}
-
 void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
 {
     struct forward_socket *socket = &f->sockets[sock];
@@ -657,13 +648,9 @@ void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
     forward_socket_deactivate(f, sock);
     list_init(&attempts);
     list_splice(&attempts, &socket->attempts);
-    if (!socket->is_tcp) { /* Many firewalls block TCP, so only UDP failures affect the upstream's health. */
-        /* A VPN's resolver is often probed just before it starts. That must not make it miss the first client. */
-        if (!are_all_probes(f, &attempts))
-            upstream->unreachable_ms = now_ms;
-        if (!list_is_empty(&attempts))
-            forward_server_timed_out(f, socket->server, now_ms, now_ms);
-    }
+    /* Many firewalls block TCP, so only UDP failures affect the upstream's health. */
+    if (!socket->is_tcp && !list_is_empty(&attempts))
+        forward_server_unreachable(f, socket->server, now_ms);
     LIST_WHILE_FIRST (struct forward_attempt, attempt, &attempts, link) {
         counter_add(&f->counters.unreachable, 1);
         attempt_remove(f, attempt);

@@ -2,8 +2,8 @@
  * on real queries. Queries go to the best upstream. The others occasionally receive a duplicate, which detects their
  * recovery without making a client wait.
  *
- * Timeouts rank an upstream last but never disable it, because the queried names may be at fault. An unreachable
- * upstream is skipped briefly, so that a flood of queries does not keep replacing sockets. */
+ * Timeouts rank an upstream last but never disable it, because the queried names may be at fault. Only a flood of
+ * queries skips an unreachable upstream, because each attempt would replace a socket. */
 #include "nameserver/forward/upstream.h"
 
 #include "base/minmax.h"
@@ -15,8 +15,8 @@
 #define TIMEOUT_COST_US 10000000 /* Ranking penalty for each consecutive timeout. */
 #define ERROR_COST_US   50000    /* Ranking penalty for each consecutive error, up to ERRORS_MAX. */
 #define ERRORS_MAX      20
-#define SKIP_MS         100 /* An unreachable upstream is skipped this long after SKIP_AFTER consecutive failures. */
-#define SKIP_AFTER      4
+#define SKIP_MS         100 /* An upstream is skipped for the rest of such a period after SKIP_AFTER network errors. */
+#define SKIP_AFTER      40
 #define SILENT_MS       3000
 #define RTO_INITIAL_MS  400 /* Retransmission timeout for an upstream that has never responded. */
 #define RTO_MIN_MS      200 /* Allows time for the upstream to recurse. */
@@ -51,7 +51,7 @@ void forward_server_assign(struct forward *f, size_t slot, const struct forward_
     atomic_store_explicit(&upstream->rtt_us, 0, memory_order_relaxed);
     atomic_store_explicit(&upstream->timeouts, 0, memory_order_relaxed);
     atomic_store_explicit(&upstream->errors, 0, memory_order_relaxed);
-    upstream->deviation_us = upstream->tcp_timeouts = 0;
+    upstream->deviation_us = upstream->tcp_timeouts = upstream->n_unreachable = 0;
     upstream->tried_ms = upstream->sent_ms = upstream->observed_ms = 0;
     upstream->unreachable_ms = upstream->probed_ms = upstream->waiting_since_ms = 0;
     for (size_t k = 0; k < FORWARD_UDP_SOCKETS; k++)
@@ -166,8 +166,18 @@ uint32_t forward_server_rto_ms(const struct forward *f, uint8_t server)
 bool forward_server_is_reachable(const struct forward *f, uint8_t server, uint64_t now_ms)
 {
     const struct forward_upstream *upstream = &f->upstreams[server];
-    bool has_just_failed = upstream->unreachable_ms != 0 && now_ms - upstream->unreachable_ms < SKIP_MS;
-    return !has_just_failed || load_timeouts(upstream) < SKIP_AFTER;
+    return upstream->n_unreachable < SKIP_AFTER || now_ms - upstream->unreachable_ms >= SKIP_MS;
+}
+
+void forward_server_unreachable(struct forward *f, uint8_t server, uint64_t now_ms)
+{
+    struct forward_upstream *upstream = &f->upstreams[server];
+    if (now_ms - upstream->unreachable_ms >= SKIP_MS) {
+        upstream->unreachable_ms = now_ms;
+        upstream->n_unreachable = 0;
+    }
+    upstream->n_unreachable++;
+    forward_server_timed_out(f, server, now_ms, now_ms);
 }
 
 /* Updates the smoothed round-trip time and its deviation as TCP does (RFC 6298 section 2). */

@@ -15,8 +15,10 @@ uint8_t forward_server_best(const struct forward *f, uint32_t servers, bool is_t
 int forward_server_to_recheck(const struct forward *f, uint32_t servers, uint64_t now_ms);
 /* Returns the retransmission timeout: how long to wait for this upstream before trying the next. */
 uint32_t forward_server_rto_ms(const struct forward *f, uint8_t server);
-/* Returns false if the upstream should be skipped briefly, because it has been unreachable several times in a row. */
+/* Returns false if the upstream should be skipped briefly, because a flood of queries has found it unreachable. */
 bool forward_server_is_reachable(const struct forward *f, uint8_t server, uint64_t now_ms);
+/* Records a network error over UDP, such as a closed port. It also counts as a timeout. */
+void forward_server_unreachable(struct forward *f, uint8_t server, uint64_t now_ms);
 /* Returns true if all of `servers` are timing out, so that clients should not wait for them. */
 bool forward_servers_are_down(const struct forward *f, uint32_t servers, bool is_tcp);
 /* Returns true if all of `servers` are down and have not responded for 3 s, so that they are not merely slow. */

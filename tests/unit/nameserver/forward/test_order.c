@@ -286,6 +286,21 @@ static void closed_port_begins_no_silence(void **state)
     upstreams_expect(&u, "0 a\n1000 www NOERROR\n");
 }
 
+static void first_server_is_asked_as_soon_as_its_port_is_open(void **state)
+{
+    setup_local_resolver(2);
+    u.servers[0].delay_ms = 20;
+    for (int n_refused = 1; n_refused <= 12; n_refused++) {
+        u.servers[0].is_closed = true;
+        for (int i = 0; i < n_refused; i++)
+            resolve("www", 50);
+        u.servers[0].is_closed = false;
+        restart_log();
+        resolve("www", 50);
+        upstreams_expect(&u, "0 a\n20 www NOERROR\n");
+    }
+}
+
 /* A busy server gets an ICMP error for only some of its queries. */
 static void closed_port_ends_no_silence(void **state)
 {
@@ -550,6 +565,7 @@ int main(void)
         TEST(any_response_ends_the_silence),
         TEST(last_upstream_keeps_its_full_turn),
         TEST(closed_port_begins_no_silence),
+        TEST(first_server_is_asked_as_soon_as_its_port_is_open),
         TEST(closed_port_ends_no_silence),
         TEST(musl_passes_the_turn_on_once),
         TEST(other_clients_do_not_pass_the_turn_on_until_they_repeat),

@@ -182,19 +182,6 @@ static void lost_race_only_raises_a_known_udp_estimate(void **state)
     assert_int_equal(rtt_after_losing(UDP_SOCKET, 30), 30002);
 }
 
-static void unreachable_upstream_is_skipped_for_100_ms_after_four_failures(void **state)
-{
-    setup();
-    time_out(B, 4);
-    assert_true(forward_server_is_reachable(f, B, 1));
-    f->upstreams[A].unreachable_ms = u.now_ms;
-    time_out(A, 3);
-    assert_true(forward_server_is_reachable(f, A, u.now_ms));
-    time_out(A, 1);
-    assert_false(forward_server_is_reachable(f, A, u.now_ms + 99));
-    assert_true(forward_server_is_reachable(f, A, u.now_ms + 100));
-}
-
 static void reassigned_slot_forgets_its_server(void **state)
 {
     setup();
@@ -206,7 +193,7 @@ static void reassigned_slot_forgets_its_server(void **state)
     time_out(A, 1);
     struct forward_upstream *a = &f->upstreams[A];
     a->rcode = 0; /* It means nothing without errors. */
-    a->tcp_timeouts = 1;
+    a->tcp_timeouts = a->n_unreachable = 1;
     a->tried_ms = a->sent_ms = a->unreachable_ms = a->probed_ms = 1;
     a->waiting_since_ms = 1;
     forward_server_assign(f, A, &fresh.server);
@@ -314,7 +301,6 @@ int main(void)
         TEST(unanswered_query_is_noticed_at_the_next_one),
         TEST(late_response_shows_life_and_gives_a_first_estimate),
         TEST(lost_race_only_raises_a_known_udp_estimate),
-        TEST(unreachable_upstream_is_skipped_for_100_ms_after_four_failures),
         TEST(reassigned_slot_forgets_its_server),
         TEST(each_query_has_a_socket_until_it_is_answered),
         TEST(sockets_are_shared_under_load_and_still_replaced),
