@@ -138,7 +138,9 @@ def test_the_operators_cache_stays_and_can_be_flushed(site, setting):
 
 
 def test_a_server_keeps_its_cache_which_can_be_flushed(site):
-    site.write(f"{site.host.etc}/rollcalld.conf", f"[forward corp.example]\nupstreams = {ROUTER}\n")
+    """Each worker has a cache of its own."""
+    site.write(f"{site.host.etc}/rollcalld.conf",
+               f"[server]\nworkers = 1\n[forward corp.example]\nupstreams = {ROUTER}\n")
     site.host.run("id rollcall || useradd --system --no-log-init rollcall; systemctl start rollcalld")
     site.host.run("rollcall resolver enable")
     assert not follows_a_change(site)
