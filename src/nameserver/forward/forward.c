@@ -143,7 +143,6 @@ static void inflight_begin(struct forward *f, struct forward_inflight *inflight,
                            uint64_t now_ms)
 {
     inflight->route = route;
-    forward_query_set_route(f, &inflight->query, route);
     inflight->servers = inflight->untried = forward_eligible_servers(f, &inflight->query, route);
     inflight->n_attempts = inflight->round = 0;
     inflight->force_tcp = inflight->omits_opt = false;
@@ -372,12 +371,15 @@ void forward_fail(struct forward *f, struct forward_inflight *inflight, int ede,
 }
 
 /* Returns the timeout of a new in-flight query in milliseconds: the shortest of those that apply. */
-static uint32_t timeout_for(const struct forward *f, const struct forward_query *query,
+static uint32_t timeout_for(const struct forward *f, const struct forward_inflight *inflight,
                             const struct forward_route *route, uint64_t now_ms)
 {
+    const struct forward_query *query = &inflight->query;
     uint32_t timeout_ms = f->options.timeout_ms;
     if (route->is_cluster)
         timeout_ms = MIN(timeout_ms, CLUSTER_MS);
+    if (query->is_backup && inflight->is_background) /* No client waits, and a slow upstream must get its chance. */
+        return timeout_ms;
     if (forward_cache_has_stale(f->cache, query, now_ms))
         timeout_ms = MIN(timeout_ms, query->is_live ? LIVE_WAIT_MS : STALE_WAIT_MS);
     else if (route->is_live && forward_servers_are_silent(f, route->servers, now_ms))
@@ -386,7 +388,7 @@ static uint32_t timeout_for(const struct forward *f, const struct forward_query 
 }
 
 /* Creates an in-flight query without waiters, and sends its first attempt. `bucket` is the client quota that its TCP
- * sockets count against. Cannot fail. */
+ * sockets count against, or FORWARD_BUCKETS for a background query. Cannot fail. */
 static struct forward_inflight *inflight_start(struct forward *f, const struct forward_query *query,
                                                const struct forward_route *route, uint16_t bucket, uint64_t now_ms)
 {
@@ -396,8 +398,9 @@ static struct forward_inflight *inflight_start(struct forward *f, const struct f
     inflight->bucket = bucket;
     inflight->generation = f->generation;
     inflight->domain_len = route->domain.len;
-    inflight->is_done = inflight->is_background = inflight->is_stale = inflight->is_coalesced = false;
-    inflight->deadline_ms = now_ms + timeout_for(f, &inflight->query, route, now_ms) - EARLY_MS;
+    inflight->is_done = inflight->is_stale = inflight->is_coalesced = false;
+    inflight->is_background = bucket == FORWARD_BUCKETS;
+    inflight->deadline_ms = now_ms + timeout_for(f, inflight, route, now_ms) - EARLY_MS;
     list_init(&inflight->waiters);
     wheel_entry_init(&inflight->timer);
     map_insert(&f->inflight, &inflight->node, inflight_hash(f, query));
@@ -426,10 +429,7 @@ void forward_start_background(struct forward *f, const struct forward_query *que
     if (route == NULL || f->n_background == FORWARD_BACKGROUND_MAX || forward_inflight_find(f, query) != NULL)
         return;
     counter_add(&f->counters.prefetched, 1);
-    struct forward_inflight *inflight = inflight_start(f, query, route, FORWARD_BUCKETS, now_ms);
-    inflight->is_background = true;
-    if (inflight->query.is_backup) /* No client waits for it. */
-        inflight->deadline_ms = now_ms + f->options.timeout_ms - EARLY_MS;
+    inflight_start(f, query, route, FORWARD_BUCKETS, now_ms);
     f->n_background++;
 }
 
@@ -581,6 +581,7 @@ static void inflight_restart(struct forward *f, struct forward_inflight *infligh
     const struct forward_route *route = NULL;
     if (inflight->route != NULL && inflight->route != &f->zone_route)
         route = forward_route_of(f, &inflight->query);
+    forward_query_set_route(f, &inflight->query, route);
     inflight_begin(f, inflight, route, now_ms);
 }
 

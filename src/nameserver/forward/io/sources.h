@@ -27,7 +27,7 @@ struct upstream_sources { /* The caller zeroes it, and sets the first three memb
     struct name_servers_records records;
     struct defaults_memory memory;
     char memory_path[PATH_MAX];
-    bool is_loaded, is_persistent;
+    bool is_loaded, is_persistent, is_local_resolver;
 };
 
 /* Follows the resolv.conf file `path` from now on, or none if it is NULL, and updates the choice. Borrows `path`. The
