@@ -33,6 +33,7 @@ class Observer:
         self.is_clean = False           # In the latest sample, all queries were answered without a dead address.
         self.is_right = False           # They also had every live one.
         self.sampled_at = 0
+        self.dead_seen_at = 0           # when a response last had a dead address
 
     def expect(self, host, services):
         """States which of the host's services are alive from now on."""
@@ -71,7 +72,8 @@ class Observer:
             live, served = self.live[service], self.served[server, service]
             self.false_alarms.update((service, address) for address in served - addresses)
             served |= addresses & live
-            self.is_clean &= addresses <= live
+            if not addresses <= live:
+                self.is_clean, self.dead_seen_at = False, time.monotonic()
             self.is_right &= addresses == live
 
     def sample_if_due(self):
@@ -94,10 +96,10 @@ class Observer:
         for _ in self.samples(seconds, interval_s):
             pass
 
-    def seconds_until(self, condition, since, lasting_s):
+    def seconds_until(self, condition, since, lasting_s, patience_s=PATIENCE_S):
         """Returns the time from `since` until the condition began to hold for `lasting_s`, or infinity."""
         began = math.inf
-        for now in self.samples(PATIENCE_S + lasting_s):
+        for now in self.samples(patience_s + lasting_s):
             began = min(began, now) if condition() else math.inf
             if now - began >= lasting_s:
                 return began - since

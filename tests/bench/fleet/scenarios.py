@@ -7,24 +7,25 @@ import time
 
 import machine
 import processes
-import report
 import servers
 
-from .observer import Observer
+from .observer import PATIENCE_S, Observer
 
 CPU_GOAL_PERCENT = 10
 MEMORY_GOAL_MB = 64
 DEAD_HOST_GOAL_S = 3.5
 DEAD_RACK_GOAL_S = 6
+RETURN_GOAL_S = 240  # for all agents to get through to overloaded servers
 BOOTS_AT_ONCE = 4
 DEPLOYMENT_WAVES = 10
 
 
 class Trial:
-    def __init__(self, site, aftermath_s):
+    def __init__(self, site, aftermath_s, goals):
         """`aftermath_s` is how long to look for late effects of a fault. It should outlast a lease."""
         self.site, self.aftermath_s = site, aftermath_s
-        self.observer, self.goals = Observer(site), report.Goals()
+        self.observer, self.goals = Observer(site), goals
+        self.name = None  # of the current scenario
 
     # ── steps ──
 
@@ -58,14 +59,53 @@ class Trial:
         return self.observer.seconds_until(lambda: self.observer.is_right, time.monotonic(), lasting_s)
 
     def die_and_return(self, what, limit_s, hosts, chosen_servers=()):
-        began = self.power_off(hosts, chosen_servers)
-        clean_s = self.observer.seconds_until(lambda: self.observer.is_clean, began, self.aftermath_s / 2)
+        with self.site.throttled():
+            began = self.power_off(hosts, chosen_servers)
+            clean_s = self.observer.seconds_until(lambda: self.observer.is_clean, began, self.aftermath_s / 2)
         self.goals.at_most(f"{what}: seconds until DNS is clean", clean_s, limit_s, "{:.1f}")
         self.site.end_agents(hosts)
         self.boot_servers(chosen_servers)
         self.start_hosts(hosts)
         back_s = self.until_right(self.aftermath_s / 6)
         return f"{len(hosts)} left in {clean_s:.1f} s, and were back {back_s:.1f} s after the last boot"
+
+    def until_connected(self, hosts, since):
+        """Returns the time until each of these new agents has completed a renewal."""
+        waiting = list(hosts)
+
+        def are_connected():
+            while waiting and waiting[-1].has_logged("connected"):
+                waiting.pop()
+            return not waiting
+        return self.observer.seconds_until(are_connected, since, 0, RETURN_GOAL_S)
+
+    def until_settled(self, since):
+        """Returns the time from which every host has a connection to a running server, and none opens another."""
+        addresses, seen = {host.address for host in self.site.hosts}, set()
+
+        def is_settled():
+            current = {(address, port) for server in self.site.running_servers()
+                       for address, port in server.connections() if address in addresses}
+            has_new = not current <= seen
+            seen.update(current)
+            return not has_new and {address for address, _ in current} == addresses
+        return self.observer.seconds_until(is_settled, since, self.aftermath_s)
+
+    def restore_power(self, hosts):
+        """Everything loses power, and the servers boot when the agents of `hosts` are waiting for them. Returns the
+        time of that boot, and a remark. DNS is right early, from the snapshots, and may go wrong after that."""
+        self.power_off(self.site.hosts, self.site.servers)
+        self.site.end_agents(self.site.hosts)
+        self.start_hosts(hosts)
+        began = time.monotonic()
+        self.boot_servers(self.site.servers)
+        with self.site.throttled():
+            back_s = self.until_connected(hosts, began)
+            complete_s = self.observer.seconds_until(lambda: self.observer.is_right, began, self.aftermath_s)
+        self.goals.at_most(f"{self.name}: seconds until the agents are back", back_s, RETURN_GOAL_S, "{:.0f}")
+        if complete_s == math.inf:
+            self.goals.at_most(f"{self.name}: seconds from then until DNS stays right", math.inf, PATIENCE_S, "{:.0f}")
+        return began, f"agents back {back_s:.1f} s after the servers' boot, complete after {complete_s:.1f} s"
 
     def busiest_server(self):
         return max(self.site.servers, key=lambda server: len(self.site.hosts_of(server)))
@@ -79,7 +119,8 @@ class Trial:
     def scarce_cpu(self):
         """The three servers, including their etcd members, share one core."""
         self.pin_servers({machine.SERVER_CORE})
-        yield
+        with self.site.throttled():
+            yield
         self.pin_servers(os.sched_getaffinity(0))
 
     def stop_etcd(self, seconds):
@@ -138,10 +179,16 @@ class Trial:
     def dead_server(self):
         server = self.busiest_server()
         n_hosts = len(self.site.hosts_of(server))
+        accepted_before, began = self.site.n_accepted(), time.monotonic()
         server.power_off()
-        self.observer.watch(self.aftermath_s)
+        with self.site.throttled():
+            settled_s = self.until_settled(began)
+        n_accepted = self.site.n_accepted() - accepted_before
+        self.goals.at_most(f"{self.name}: seconds until the agents have settled", settled_s, PATIENCE_S, "{:.1f}")
         server.boot()
-        return f"it had {n_hosts} hosts, and answered {self.until_right(self.aftermath_s / 6):.1f} s after its boot"
+        outcome = "did not settle" if settled_s == math.inf else f"settled in {settled_s:.1f} s"
+        return (f"it had {n_hosts} hosts; the agents {outcome}, and the others accepted {n_accepted} connections; it "
+                f"answered {self.until_right(self.aftermath_s / 6):.1f} s after its boot")
 
     def stall(self, seconds):
         with self.scarce_cpu():
@@ -159,12 +206,17 @@ class Trial:
         return "etcd stopped nine times in a row, for 1 to 3 s"
 
     def power_on(self):
-        """The servers boot last, so that all agents are waiting for them."""
-        self.power_off(self.site.hosts, self.site.servers)
-        self.site.end_agents(self.site.hosts)
-        self.start_hosts(self.site.hosts)
-        self.boot_servers(self.site.servers)
-        return f"complete {self.until_right(self.aftermath_s / 2):.1f} s after the servers' boot"
+        _, remark = self.restore_power(self.site.hosts)
+        return remark
+
+    def partial_power_on(self):
+        """A tenth of the hosts stay dead until the others are back."""
+        dead = self.site.hosts[:math.ceil(len(self.site.hosts) / 10)]  # Neighbours belong to different services.
+        began, remark = self.restore_power([host for host in self.site.hosts if host not in dead])
+        gone_s = max(self.observer.dead_seen_at - began, 0) if self.observer.is_clean else math.inf
+        self.goals.at_most(f"{self.name}: seconds until the dead hosts have left", gone_s, PATIENCE_S, "{:.1f}")
+        self.start_hosts(dead)
+        return f"{len(dead)} dead hosts left for good after {gone_s:.1f} s; {remark}"
 
 
 # A server that has died returns without clients, so those scenarios come late.
@@ -179,4 +231,11 @@ SCENARIOS = {
     "rack": Trial.dead_rack,
     "server": Trial.dead_server,
     "power-on": Trial.power_on,
+    "partial-power-on": Trial.partial_power_on,
+}
+
+# {name: (scenario, hosts, percent of a core for each rollcalld)}
+THROTTLED = {
+    "throttled-power-on": (Trial.power_on, 200, 4),
+    "throttled-server": (Trial.dead_server, 250, 2.5),
 }

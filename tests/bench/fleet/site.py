@@ -6,6 +6,7 @@
 
 One process answers on the ports of all hosts. A blackhole route makes a host vanish without closing a connection."""
 
+import contextlib
 import hashlib
 import json
 import math
@@ -16,6 +17,7 @@ import socket
 import subprocess
 import sys
 import time
+import urllib.request
 from pathlib import Path
 
 import machine
@@ -23,6 +25,8 @@ from certificates import ClusterCredentials, write_secret
 from etcd_server import Etcd
 from hosts import Hosts
 from resp_client import Error, RespClient
+
+from .throttle import Throttle
 
 N_SERVERS = 3
 REGISTRY_PORT = 5380
@@ -43,6 +47,8 @@ class FleetServer:
     def __init__(self, site, number):
         self.site, self.network, self.member = site, site.network[number], site.etcd.members[number]
         self.name, self.address, self.process = f"server{number}", self.network.address, None
+        self.log = site.logs / f"{self.name}.log"
+        self.log.touch()
         state = site.directory / f"{self.name}.state"
         state.mkdir()
         endpoints = [member.endpoint for member in site.etcd.members]
@@ -58,7 +64,7 @@ class FleetServer:
         self.member.start()
         config = write_secret(self.site.directory / "rollcalld.conf", "")
         options = [f"--option={key}={value}" for key, value in self.options.items()]
-        with self.network, open(self.site.logs / f"{self.name}.log", "ab") as log:
+        with self.network, open(self.log, "ab") as log:
             self.process = machine.start([self.site.programs / "rollcalld", "-c", config, *options], stderr=log)
 
     def power_off(self):
@@ -84,14 +90,26 @@ class FleetServer:
         except OSError:
             return False
 
-    def client_addresses(self):
-        """Returns the remote address of each established connection to the registry."""
+    def connections(self):
+        """Returns the remote address and port of each established connection to the registry."""
         found = set()
         for line in Path(f"/proc/{self.process.pid}/net/tcp").read_text().splitlines()[1:]:
             local, remote, state = line.split()[1:4]
             if local.endswith(f":{REGISTRY_PORT:04X}") and state == "01":
-                found.add(socket.inet_ntoa(int(remote.split(":")[0], 16).to_bytes(4, sys.byteorder)))
+                address, port = (int(part, 16) for part in remote.split(":"))
+                found.add((socket.inet_ntoa(address.to_bytes(4, sys.byteorder)), port))
         return found
+
+    def n_silent_marks(self):
+        return self.log.read_bytes().count(b" event=client_silent ")
+
+    def etcd_revision(self):
+        """Returns 0 if the member does not respond."""
+        try:
+            with self.network, urllib.request.urlopen(self.member.health_url + "/metrics", timeout=5) as page:
+                return int(float(re.search(rb"^etcd_debugging_mvcc_current_revision (.*)", page.read(), re.M)[1]))
+        except OSError:
+            return 0
 
     def n_accepted(self):
         """Returns the number of TCP connections that this server's host has accepted, across its reboots."""
@@ -133,10 +151,14 @@ class FleetHost:
             self.process = machine.start(command, machine.LOAD_CORE, env=environment, stderr=log)
         os.setpriority(os.PRIO_PROCESS, self.process.pid, AGENT_NICENESS)
 
+    def has_logged(self, event):
+        """Considers only the latest agent."""
+        return f"event={event} ".encode() in self.log.read_bytes()[self.log_start:]
+
     def wait_for_log(self, event):
-        """Waits for at most BOOT_S until the latest agent has logged the event."""
+        """Waits for at most BOOT_S."""
         end = time.monotonic() + BOOT_S
-        while f"event={event} ".encode() not in self.log.read_bytes()[self.log_start:] and time.monotonic() < end:
+        while not self.has_logged(event) and time.monotonic() < end:
             time.sleep(0.005)
 
 
@@ -145,7 +167,8 @@ class FleetSite:
         """Starts only the hosts' ports. `cleanup` is an ExitStack."""
         self.directory, self.logs = directory, Path(args.logs or directory)
         self.build, self.programs = Path(args.build), Path(args.programs or args.build).resolve()
-        self.logs.mkdir(exist_ok=True)
+        self.logs.mkdir(parents=True, exist_ok=True)
+        self.throttles = [Throttle(args.throttle, cleanup) for _ in range(N_SERVERS)] if args.throttle else []
         self.network = Hosts(N_SERVERS + 1)
         cleanup.callback(self.network.close)
         *places, self.router = self.network
@@ -180,8 +203,26 @@ class FleetSite:
     def running_servers(self):
         return [server for server in self.servers if server.process is not None]
 
+    @contextlib.contextmanager
+    def throttled(self):
+        """Applies the site's CPU limit, if it has one, to each rollcalld that is running."""
+        for server, throttle in zip(self.servers, self.throttles):
+            if server.process is not None:
+                throttle.apply(server.process.pid)
+        try:
+            yield
+        finally:
+            for throttle in self.throttles:
+                throttle.lift()
+
+    def n_accepted(self):
+        return sum(server.n_accepted() for server in self.servers)
+
+    def etcd_revision(self):
+        return max((server.etcd_revision() for server in self.running_servers()), default=0)
+
     def hosts_of(self, server):
-        addresses = server.client_addresses()
+        addresses = {address for address, _ in server.connections()}
         return [host for host in self.hosts if host.address in addresses]
 
     def _change_blackholes(self, verb, hosts):
