@@ -97,8 +97,10 @@ bench-everyday: rollcalld rollcall rollcall-agent
 	ROLLCALL_TEST_PEERS="$(PEERS)" unshare --pid --mount-proc --fork --kill-child -- $(bench_run) everyday $(EVERYDAY_FLAGS)
 
 if FULL_BUILD
-check_PROGRAMS += tests/bench/own_host.so
+check_PROGRAMS += tests/bench/crowd tests/bench/own_host.so
 endif
+tests_bench_crowd_SOURCES = tests/bench/fleet/crowd.c
+tests_bench_crowd_LDADD = $(rollcall_agent_LDADD)
 tests_bench_own_host_so_SOURCES = tests/bench/fleet/own_host.c
 tests_bench_own_host_so_CFLAGS = -std=gnu11 $(RC_WARN) -fPIC
 tests_bench_own_host_so_LDFLAGS = -shared
@@ -107,7 +109,7 @@ tests_bench_own_host_so_LDADD =
 # Requires root, and fails if a goal is not met. FLEET_FLAGS takes options of tests/bench/run. Only a run without any
 # updates the results.
 .PHONY: bench-fleet
-bench-fleet: rollcalld rollcall-agent rollcall-cluster tests/bench/own_host.so tests/bench/target
+bench-fleet: rollcalld rollcall-agent rollcall-cluster tests/bench/crowd tests/bench/own_host.so tests/bench/target
 	flags='$(FLEET_FLAGS)'; \
 	unshare --pid --mount-proc --fork --kill-child -- $(bench_run) fleet $${flags:+--results= $$flags}
 

@@ -64,14 +64,18 @@ def cpu_seconds(pid):
     return sum(cpu_by_thread(pid).values())
 
 
+def process_seconds(pid):
+    """Returns the CPU time of all threads, including those that have ended."""
+    return time.clock_gettime(~pid << 3 | 2)  # The ID that clock_getcpuclockid returns on Linux.
+
+
 def settled_seconds(pid):
     """Waits until the process has stopped running, and returns the CPU time of all its threads, including those that
     have ended. A short measurement would otherwise miss the work that a server does after its last response."""
-    clock = ~pid << 3 | 2  # The ID that clock_getcpuclockid returns on Linux.
     end = time.monotonic() + SETTLE_SECONDS
     while is_running(pid) and time.monotonic() < end:
         time.sleep(0.0005)
-    return time.clock_gettime(clock)
+    return process_seconds(pid)
 
 
 def is_running(pid):

@@ -1,6 +1,7 @@
 """Runs three servers and a thousand hosts through deployments and failures, and judges DNS. Requires root.
 
     site        servers, hosts and their network
+    agents      real agents, and crowds of them in one process
     observer    what DNS returns, and what it should
     scenarios   the events and their goals
     throttle    CPU limits for the servers
@@ -12,6 +13,7 @@ import copy
 import math
 import resource
 import tempfile
+import time
 from pathlib import Path
 
 import hosts
@@ -42,7 +44,11 @@ def measure(trial, name, scenario):
     observer.n_unanswered = 0
     accepted_before, revision_before = site.n_accepted(), site.etcd_revision()
     marks_before = [server.n_silent_marks() for server in site.servers]
+    began, crowd_s_before = time.monotonic(), site.crowd_seconds()
     remark = scenario(trial)
+    if site.crowds:
+        share = (site.crowd_seconds() - crowd_s_before) / (time.monotonic() - began)
+        remark += f"; the agents used {100 * share:.0f} % of their core"
     if trial.until_right() == math.inf:
         trial.goals.at_most(f"{name}: seconds until DNS is right again", math.inf, PATIENCE_S, "{:.0f}")
     trial.goals.at_most(f"{name}: live addresses missing", len(observer.false_alarms), 0, "{}")
@@ -90,7 +96,8 @@ def run_site(args, steps, directory, goals, progress):
             rows.append(measure(trial, name, scenario))
             progress.say(" | ".join(map(str, rows[-1])))
     limit = f", each rollcalld with {args.throttle:g} % of a core during the fault" if args.throttle else ""
-    return f"{args.hosts:,} hosts{limit}:\n\n{report.table(COLUMNS, rows)}"
+    crowds = f" in {len(site.crowds)} processes" if site.crowds else ""
+    return f"{args.hosts:,} hosts{crowds}{limit}:\n\n{report.table(COLUMNS, rows)}"
 
 
 def run(args, directory, progress):
@@ -101,6 +108,8 @@ def run(args, directory, progress):
         raise machine.Failure("fleet needs etcd, which is not installed")
     if args.hosts is not None and args.hosts < 3:
         raise machine.Failure("fleet needs at least 3 hosts")
+    if args.agents_per_process is not None and args.agents_per_process < 1:
+        raise machine.Failure("--agents-per-process must be at least 1")
     if args.throttle is not None and args.throttle < throttle.MIN_PERCENT:
         raise machine.Failure(f"--throttle must be at least {throttle.MIN_PERCENT}")
     _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -1,4 +1,5 @@
 /* A library for LD_PRELOAD that gives a program the host name in FLEET_NAME and the source address in FLEET_ADDRESS.
+ * Without the latter, the address is the name of the thread, so that one process can be many hosts (crowd.c).
  * A network namespace for each host would overflow the kernel's neighbour table, which all namespaces share. */
 #include "config.h" /* _GNU_SOURCE */
 
@@ -7,6 +8,7 @@
 #include <openssl/ssl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -17,12 +19,22 @@ int gethostname(char *name, size_t len)
     return 0;
 }
 
+static in_addr_t own_address(void)
+{
+    char thread_name[INET_ADDRSTRLEN] = "";
+    const char *configured = getenv("FLEET_ADDRESS");
+    if (configured != NULL)
+        return inet_addr(configured);
+    prctl(PR_GET_NAME, thread_name);
+    return inet_addr(thread_name);
+}
+
 /* With _GNU_SOURCE, glibc declares connect with a union in place of the pointer. */
 int bind_and_connect(int fd, const struct sockaddr *to, socklen_t len) __asm__("connect");
 
 int bind_and_connect(int fd, const struct sockaddr *to, socklen_t len)
 {
-    const struct sockaddr_in from = {.sin_family = AF_INET, .sin_addr.s_addr = inet_addr(getenv("FLEET_ADDRESS"))};
+    const struct sockaddr_in from = {.sin_family = AF_INET, .sin_addr.s_addr = own_address()};
     if (to->sa_family == AF_INET && bind(fd, (const struct sockaddr *)&from, sizeof(from)) != 0)
         return -1;
     return (int)syscall(SYS_connect, fd, to, len);
@@ -32,7 +44,7 @@ int bind_and_connect(int fd, const struct sockaddr *to, socklen_t len)
  * trust any server. The servers' work stays the same. */
 SSL_CTX *SSL_CTX_new(const SSL_METHOD *method)
 {
-    static SSL_CTX *kept;
+    static _Thread_local SSL_CTX *kept;
     if (kept == NULL) {
         SSL_CTX *(*create)(const SSL_METHOD *);
         *(void **)&create = dlsym(RTLD_NEXT, "SSL_CTX_new");

@@ -74,7 +74,7 @@ class Trial:
         waiting = list(hosts)
 
         def are_connected():
-            while waiting and waiting[-1].has_logged("connected"):
+            while waiting and waiting[-1].agent.has_logged("connected"):
                 waiting.pop()
             return not waiting
         return self.observer.seconds_until(are_connected, since, 0, RETURN_GOAL_S)
@@ -216,7 +216,7 @@ class Trial:
         gone_s = max(self.observer.dead_seen_at - began, 0) if self.observer.is_clean else math.inf
         self.goals.at_most(f"{self.name}: seconds until the dead hosts have left", gone_s, PATIENCE_S, "{:.1f}")
         self.start_hosts(dead)
-        return f"{len(dead)} dead hosts left for good after {gone_s:.1f} s; {remark}"
+        return f"{len(dead)} dead hosts left permanently after {gone_s:.1f} s; {remark}"
 
 
 # A server that has died returns without clients, so those scenarios come late.

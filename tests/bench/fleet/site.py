@@ -1,4 +1,4 @@
-"""Three servers with etcd, TLS and stored tokens, and the hosts, each of which runs a real agent.
+"""Three servers with etcd, TLS and stored tokens, and the hosts, each of which runs an agent.
 
     10.77.0.1 to .3    the servers
     10.77.0.4          the router to the hosts, and the observer
@@ -12,7 +12,6 @@ import json
 import math
 import os
 import re
-import signal
 import socket
 import subprocess
 import sys
@@ -26,6 +25,7 @@ from etcd_server import Etcd
 from hosts import Hosts
 from resp_client import Error, RespClient
 
+from .agents import Crowd, CrowdAgent, RealAgent
 from .throttle import Throttle
 
 N_SERVERS = 3
@@ -34,7 +34,8 @@ HOST_NETWORK = "10.78.0.0/16"
 PORTS = range(8000, 8010)
 HOSTS_PER_SERVICE = 50
 TOKEN_BATCH = 100
-AGENT_NICENESS = 12  # A server must not wait behind hundreds of agents.
+REAL_AGENTS_MAX = 3000  # on two cores
+CROWD_SIZE = 1000
 BOOT_S = 2
 
 
@@ -122,14 +123,14 @@ class FleetServer:
 
 
 class FleetHost:
-    def __init__(self, site, number, n_groups):
-        self.site, self.number, self.process = site, number, None
+    def __init__(self, site, number, n_groups, crowd):
+        """`crowd` is None for a host that runs rollcall-agent."""
+        self.site, self.number, self.crowd, self.agent = site, number, crowd, None
         self.name, self.address = f"app{number}", f"10.78.{number // 250}.{number % 250 + 1}"
         self.services = [f"group{number % n_groups}-{port}" for port in PORTS]
         self.directory = site.directory / self.name / "services.d"
         self.directory.mkdir(mode=0o755, parents=True)
         self.token = write_secret(self.directory.with_name("token"), os.urandom(16).hex())
-        self.log, self.log_start = site.logs / f"{self.name}.log", 0
         self.define(self.services)
 
     def define(self, services):
@@ -141,30 +142,20 @@ class FleetHost:
     def start_agent(self):
         site, first = self.site, self.number % N_SERVERS
         servers = ",".join(server.endpoint for server in site.servers[first:] + site.servers[:first])
-        command = [site.programs / "rollcall-agent", "--server", servers, "--tls-ca", site.credentials.ca.pem,
-                   "--token-file", self.token, "--engine", "none", "--services", self.directory]
-        environment = {"LD_PRELOAD": site.build / "tests/bench/own_host.so", "FLEET_NAME": self.name,
-                       "FLEET_ADDRESS": self.address, "ROLLCALL_CONFIG": os.devnull,
-                       "ASAN_OPTIONS": "verify_asan_link_order=0"}
-        with site.router, open(self.log, "ab") as log:
-            self.log_start = log.tell()
-            self.process = machine.start(command, machine.LOAD_CORE, env=environment, stderr=log)
-        os.setpriority(os.PRIO_PROCESS, self.process.pid, AGENT_NICENESS)
-
-    def has_logged(self, event):
-        """Considers only the latest agent."""
-        return f"event={event} ".encode() in self.log.read_bytes()[self.log_start:]
+        options = ["--server", servers, "--tls-ca", site.credentials.ca.pem, "--token-file", self.token,
+                   "--engine", "none", "--services", self.directory]
+        self.agent = CrowdAgent(self, options) if self.crowd else RealAgent(self, options)
 
     def wait_for_log(self, event):
         """Waits for at most BOOT_S."""
         end = time.monotonic() + BOOT_S
-        while not self.has_logged(event) and time.monotonic() < end:
+        while not self.agent.has_logged(event) and time.monotonic() < end:
             time.sleep(0.005)
 
 
 class FleetSite:
     def __init__(self, args, directory, cleanup):
-        """Starts only the hosts' ports. `cleanup` is an ExitStack."""
+        """Starts only the hosts' ports, and empty crowds. `cleanup` is an ExitStack."""
         self.directory, self.logs = directory, Path(args.logs or directory)
         self.build, self.programs = Path(args.build), Path(args.programs or args.build).resolve()
         self.logs.mkdir(parents=True, exist_ok=True)
@@ -185,8 +176,12 @@ class FleetSite:
         for server in self.servers:
             cleanup.callback(server.power_off)
         n_groups = math.ceil(args.hosts / HOSTS_PER_SERVICE)
-        self.hosts = [FleetHost(self, number, n_groups) for number in range(args.hosts)]
-        cleanup.callback(self.end_agents, self.hosts)
+        size = args.agents_per_process or (1 if args.hosts <= REAL_AGENTS_MAX else CROWD_SIZE)
+        self.crowds = [Crowd(self, n, cleanup) for n in range(math.ceil(args.hosts / size))] if size > 1 else []
+        self.hosts = [FleetHost(self, number, n_groups, self.crowds[number // size] if self.crowds else None)
+                      for number in range(args.hosts)]
+        if not self.crowds:
+            cleanup.callback(self.end_agents, self.hosts)
         with self.router:
             ports = machine.start([self.build / "tests/bench/target", *map(str, PORTS)],
                                   machine.LOAD_CORE, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
@@ -218,6 +213,9 @@ class FleetSite:
     def n_accepted(self):
         return sum(server.n_accepted() for server in self.servers)
 
+    def crowd_seconds(self):
+        return sum(machine.process_seconds(crowd.process.pid) for crowd in self.crowds)
+
     def etcd_revision(self):
         return max((server.etcd_revision() for server in self.running_servers()), default=0)
 
@@ -230,17 +228,16 @@ class FleetSite:
         self.router.run("ip", "-batch", str(write_secret(self.directory / "routes", lines)))
 
     def cut(self, hosts):
-        """The agents only stop, because their exits would take CPU time from the measurement."""
         self._change_blackholes("add", hosts)
         for host in hosts:
-            host.process.send_signal(signal.SIGSTOP)
+            host.agent.halt()
 
     def plug(self, hosts):
         self._change_blackholes("delete", hosts)
 
     @staticmethod
     def end_agents(hosts):
-        agents = [host.process for host in hosts if host.process is not None]
+        agents = [host.agent for host in hosts if host.agent is not None]
         for agent in agents:
             agent.kill()
         for agent in agents:
