@@ -72,6 +72,13 @@ void buf_puts(struct buf *b, const char *s)
     buf_append(b, s, strlen(s));
 }
 
+struct buf *buf_separate(struct buf *b, const char *separator)
+{
+    if (b->len > 0)
+        buf_puts(b, separator);
+    return b;
+}
+
 void buf_putc(struct buf *b, char c)
 {
     buf_append(b, &c, 1);

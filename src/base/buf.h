@@ -29,6 +29,8 @@ void buf_reset(struct buf *b);
 void buf_append(struct buf *b, const void *data, size_t len);
 /* Appends a string without its NUL. */
 void buf_puts(struct buf *b, const char *s);
+/* Appends `separator` unless the buffer is empty. Returns `b`, for the next item of a list. */
+struct buf *buf_separate(struct buf *b, const char *separator);
 /* Appends one byte. */
 void buf_putc(struct buf *b, char c);
 /* Appends formatted text without a NUL. */

@@ -32,13 +32,6 @@ struct assessment {
     struct reply owner_listing; /* its reply, which may be an error or null */
 };
 
-static struct buf *next_item(struct buf *list)
-{
-    if (list->len > 0)
-        buf_puts(list, ", ");
-    return list;
-}
-
 /* ── instances ── */
 
 static const char *id_of(const struct reply *instance)
@@ -132,7 +125,7 @@ static bool confirm_working(struct assessment *a, const struct reply *listed)
         return false;
     if (reply_field(instance, "probed") != NULL)
         return reply_field_is_true(instance, "probed");
-    screen_text(next_item(&a->out->unproven), a->service);
+    screen_text(buf_separate(&a->out->unproven, ", "), a->service);
     buf_putc(&a->out->unproven, ' ');
     screen_text(&a->out->unproven, id_of(instance));
     return true;
@@ -140,7 +133,7 @@ static bool confirm_working(struct assessment *a, const struct reply *listed)
 
 static void add_awaited(struct assessment *a, const char *id, const char *condition)
 {
-    struct buf *out = next_item(&a->out->awaited);
+    struct buf *out = buf_separate(&a->out->awaited, ", ");
     screen_text(out, a->service);
     buf_puts(out, " (");
     screen_text(out, id);
@@ -230,14 +223,14 @@ static void note_emptied(struct assessment *a, struct instance_subset targets, s
 {
     struct buf *out = &a->out->emptied;
     if (!any_is_up(others))
-        screen_text(next_item(out), a->service);
+        screen_text(buf_separate(out, ", "), a->service);
     for (size_t i = 0; i < targets.n; i++) {
         const struct reply *tags = reply_field_list(targets.items[i], "check_tags");
         for (size_t k = 0; k < tags->n; k++) {
             const char *tag = reply_text(&tags->items[k], "");
             if (!is_first_holder(targets, i, tag) || is_tag_up(others, tag))
                 continue;
-            screen_text(next_item(out), tag);
+            screen_text(buf_separate(out, ", "), tag);
             buf_putc(out, '.');
             screen_text(out, a->service);
         }
@@ -264,7 +257,7 @@ static int judge_service(struct assessment *a, struct instance_subset targets, s
     }
     if (a->question == DISRUPTION_IS_RELEASED) {
         if (targets.n > 0)
-            screen_text(next_item(&a->out->released), a->service);
+            screen_text(buf_separate(&a->out->released, ", "), a->service);
         await_one_of(a, targets);
         return CLI_OK;
     }
@@ -278,11 +271,6 @@ static int judge_service(struct assessment *a, struct instance_subset targets, s
     return CLI_OK;
 }
 
-static int compare_ids(const void *a, const void *b)
-{
-    return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 /* Judges a->service, whose targets have the `n` IDs. Sorts these. */
 static int assess_service(struct assessment *a, const char **ids, size_t n)
 {
@@ -291,13 +279,13 @@ static int assess_service(struct assessment *a, const char **ids, size_t n)
     if (status != CLI_OK)
         return status;
     reply_trim_padding(&listing);
-    qsort(ids, n, sizeof(*ids), compare_ids);
+    qsort(ids, n, sizeof(*ids), cstr_compare_items);
     struct instance_subset targets = {.items = xcalloc(listing.n + 1, sizeof(*targets.items))};
     struct instance_subset others = {.items = xcalloc(listing.n + 1, sizeof(*others.items))};
     for (size_t i = 0; i < listing.n; i++) {
         const struct reply *instance = &listing.items[i];
         const char *id = id_of(instance);
-        if (bsearch(&id, ids, n, sizeof(*ids), compare_ids) == NULL) {
+        if (bsearch(&id, ids, n, sizeof(*ids), cstr_compare_items) == NULL) {
             if (!is_drained(instance))
                 others.items[others.n++] = instance;
             continue;

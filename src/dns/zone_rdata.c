@@ -106,13 +106,6 @@ static bool next_word(struct rdata_parser *p)
     return zone_word_next(&p->at, &p->word);
 }
 
-/* Appends `separator` to the text of the field, unless the text is empty. */
-static void separate(struct rdata_parser *p, const char *separator)
-{
-    if (p->text.len > 0)
-        buf_puts(&p->text, separator);
-}
-
 /* Decimal numbers from 0 to a limit, with any leading zeros. */
 #define UP_TO_32  "0*([12]?[0-9]|3[0-2])"
 #define UP_TO_59  "0*[0-5]?[0-9]"
@@ -288,7 +281,7 @@ static int read_types(struct rdata_parser *p, ldns_rdf_type field)
         uint16_t type = 0;
         if (zone_type_parse(&p->word, &type, &p->reason) != 0)
             return ERR_FORMAT;
-        separate(p, " ");
+        buf_separate(&p->text, " ");
         buf_printf(&p->text, "TYPE%u", type);
     } while (field == LDNS_RDF_TYPE_NSEC && next_word(p));
     return append_converted(p, field);
@@ -353,7 +346,7 @@ static int append_param(struct rdata_parser *p, const struct svc_param *param)
     bool is_port = zone_word_is(&param->key, "port") || zone_word_is(&param->key, "key3");
     if (is_port && check_number(p, param->value, UINT16_MAX) != 0)
         return ERR_FORMAT;
-    separate(p, " ");
+    buf_separate(&p->text, " ");
     if (param->value.len == 0 && param->key.len > 0) /* ldns accepts an empty value only without the "=". */
         buf_append(&p->text, param->key.at, param->key.len);
     else if (zone_word_is(&param->key, "alpn"))
@@ -415,7 +408,7 @@ static int read_location(struct rdata_parser *p)
         bool is_hemisphere = ascii_is_letter(p->word.at[0]);
         for (; is_hemisphere && is_minutes_or_seconds(n_words); n_words++)
             buf_puts(&p->text, " 0");
-        separate(p, " ");
+        buf_separate(&p->text, " ");
         buf_append(&p->text, p->word.at, p->word.len);
         n_words++;
     } while (next_word(p));
@@ -471,7 +464,7 @@ static int read_string(struct rdata_parser *p, ldns_rdf_type field)
 static int read_words(struct rdata_parser *p, ldns_rdf_type field, const char *separator, size_t n_words)
 {
     do {
-        separate(p, separator);
+        buf_separate(&p->text, separator);
         buf_append(&p->text, p->word.at, p->word.len);
         n_words--;
     } while (n_words > 0 && next_word(p));

@@ -37,13 +37,6 @@ struct ls_request {
     size_t argc;
 };
 
-/* Separates the next item from those that are already in `out`. */
-static void separate(struct buf *out, const char *separator)
-{
-    if (out->len > 0)
-        buf_puts(out, separator);
-}
-
 /* Writes a cell whose text `write` derives from an object. */
 static void cell_formatted(struct screen_table *t, void (*write)(const struct reply *, struct buf *),
                            const struct reply *object)
@@ -64,7 +57,7 @@ static void write_states(const struct reply *service, struct buf *out)
         const char *state = reply_text(&states->items[i], "?");
         if (strcmp(state, "passing") == 0)
             continue;
-        separate(out, ", ");
+        buf_separate(out, ", ");
         buf_printf(out, "%lld %s", (long long)states->items[i + 1].number, state);
     }
 }
@@ -74,7 +67,7 @@ static void write_count(const struct reply *service, const char *field, struct b
     int64_t n = reply_field_number(service, field, 0);
     if (n == 0)
         return;
-    separate(out, ", ");
+    buf_separate(out, ", ");
     buf_printf(out, "%lld %s", (long long)n, field);
 }
 
@@ -102,11 +95,11 @@ static void write_issues(const struct reply *service, struct buf *out)
     write_count(service, "silent", out);
     const char *absence = reason_for_absence(service);
     if (absence != NULL) {
-        separate(out, ", ");
+        buf_separate(out, ", ");
         buf_printf(out, "not in DNS (%s)", absence);
     }
     for (size_t i = 0; i < spillover->n; i++) {
-        separate(out, ", ");
+        buf_separate(out, ", ");
         buf_printf(out, "spillover from %s", reply_text(&spillover->items[i], "?"));
     }
 }
@@ -180,7 +173,7 @@ static void write_tags(const struct reply *i, struct buf *out)
 {
     const struct reply *tags = reply_field_list(i, "tags");
     for (size_t k = 0; k < tags->n; k++) {
-        separate(out, ",");
+        buf_separate(out, ",");
         buf_puts(out, reply_text(&tags->items[k], "?"));
     }
 }
@@ -189,7 +182,7 @@ static void write_port_names(const struct reply *i, struct buf *out)
 {
     const struct reply *ports = reply_field_list(i, "ports");
     for (size_t k = 0; k < ports->n; k++) {
-        separate(out, ",");
+        buf_separate(out, ",");
         buf_puts(out, reply_field_text(&ports->items[k], "name", "?"));
     }
 }
@@ -226,7 +219,7 @@ static void write_output(const struct reply *instance, const struct reply *check
     buf_puts(out, reply_field_text(check, "output", ""));
     if (silent_ms < 0 || !ascii_has_prefix(reply_field_text(check, "check", ""), CHECK_DELEGATED))
         return;
-    separate(out, " ");
+    buf_separate(out, " ");
     buf_printf(out, "(at least %s old)", duration_format_approx((uint64_t)silent_ms, age));
 }
 
@@ -317,7 +310,7 @@ static void write_unchecked(const struct reply *instances, struct buf *out)
     for (size_t i = 0; i < instances->n; i++) {
         if (reply_field_list(&instances->items[i], "checks")->n > 0 || ++n > UNCHECKED_IDS_MAX)
             continue;
-        separate(&ids, ", ");
+        buf_separate(&ids, ", ");
         screen_text(&ids, reply_field_text(&instances->items[i], "id", "?"));
     }
     if (n > UNCHECKED_IDS_MAX)
@@ -360,7 +353,7 @@ static void write_shares(const struct reply *region, struct buf *out)
 {
     const struct reply *shares = reply_field_list(region, "answered_by");
     for (size_t k = 0; k + 1 < shares->n; k += 2) {
-        separate(out, ", ");
+        buf_separate(out, ", ");
         buf_printf(out, "%s %lld%%", reply_text(&shares->items[k], "?"), (long long)shares->items[k + 1].number);
     }
 }
