@@ -15,6 +15,7 @@
 #define ERR_SYSTEM_ERROR(code)       (ERR_GET_LIB(code) == ERR_LIB_SYS)
 #define SSL_OP_IGNORE_UNEXPECTED_EOF 0 /* An unexpected EOF is SSL_ERROR_SYSCALL without an errno. */
 #define SSL_get1_peer_certificate    SSL_get_peer_certificate
+#define SSL_group_to_name(ssl, id)   NULL /* The groups keep the order of openssl.cnf. */
 
 static inline STACK_OF(X509) * X509_STORE_get1_all_certs(X509_STORE *store)
 {

@@ -11,7 +11,9 @@ libnet_tls_a_SOURCES = \
 	src/platform/net/sockopt.c \
 	src/platform/net/sockopt.h \
 	src/platform/net/tls.c \
-	src/platform/net/tls.h
+	src/platform/net/tls.h \
+	src/platform/net/tls_groups.c \
+	src/platform/net/tls_groups.h
 
 if WITH_AGENT
 noinst_LIBRARIES += libnet.a

@@ -1,0 +1,12 @@
+/* The order of the key exchange groups (RFC 8446, 4.2.7). */
+#ifndef PLATFORM_NET_TLS_GROUPS_H
+#define PLATFORM_NET_TLS_GROUPS_H
+
+#include <openssl/ssl.h>
+
+/* Makes a new context prefer X25519 to the other classical groups, in either role, if openssl.cnf allows X25519 but
+ * prefers another. Post-quantum groups then come first. No group is added, and after an error the order stays. Set the
+ * protocol versions and the security level before, because they limit the groups too. */
+void tls_prefer_x25519(SSL_CTX *ctx);
+
+#endif
