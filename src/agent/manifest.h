@@ -11,8 +11,6 @@
 #include "model/spec/attribute.h"
 #include "model/spec/spec.h"
 
-#define AGENT_SUFFIX_LEN 8
-
 struct manifest_report {
     struct check_report stated; /* Its status is CHECK_NONE if there is nothing to report. It names no check. */
     char *output;               /* owns stated.note; may be NULL */

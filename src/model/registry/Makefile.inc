@@ -2,6 +2,8 @@ noinst_LIBRARIES += libregistry.a
 libregistry_a_SOURCES = \
 	src/model/registry/actor.c \
 	src/model/registry/actor.h \
+	src/model/registry/agents.c \
+	src/model/registry/agents.h \
 	src/model/registry/change.c \
 	src/model/registry/change.h \
 	src/model/registry/changelog.c \

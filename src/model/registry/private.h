@@ -9,6 +9,8 @@
 #include "model/registry/registry.h"
 #include "model/registry/setting/table.h"
 
+#define AGENT_LISTS 1024 /* With 5,000 hosts, five agents share each list. */
+
 struct registry {
     struct registry_options options;
     struct service_policy defaults;
@@ -32,6 +34,7 @@ struct registry {
     registry_names_fn *names; /* May be NULL. */
     const void *names_arg;
     struct client_hosts hosts;
+    struct list by_agent[AGENT_LISTS]; /* See agents.h. Each is initialized on first use. */
     struct registry_counts counts;
     struct setting_table settings;
     bool is_override_dirty;                  /* overrides_apply has work to do. */

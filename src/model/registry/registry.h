@@ -280,6 +280,7 @@ struct registry_cursor {
     struct registry *registry;
     struct list *service;  /* Node of the service returned last, or the list head. */
     struct list *instance; /* Position in that service's instance list, or NULL to return no more of them. */
+    struct list *agents;   /* After registry_walk_agent, the list that `instance` is in instead. */
     struct list link;
 };
 /* Opens a cursor before the first service or, if `s` is not NULL, before the first instance of `s`. */
@@ -288,6 +289,11 @@ struct service *registry_walk_service(struct registry_cursor *c); /* Returns the
 /* Returns the next instance of the current service, or NULL. */
 struct instance *registry_walk_instance(struct registry_cursor *c);
 void registry_walk_skip(struct registry_cursor *c); /* Skips the remaining instances of the current service. */
+/* Limits a cursor that is before the first service to the instances whose IDs end with a hyphen and `suffix`, and a
+ * few others. Only the next function may then advance it. Returns false, and does nothing, if no agent can have that
+ * suffix. */
+bool registry_walk_agent(struct registry_cursor *c, const char *suffix);
+struct instance *registry_walk_agent_instance(struct registry_cursor *c); /* Returns NULL after the last. */
 /* Opens `to` at the position of `from`. The caller must close both cursors. */
 void registry_walk_copy(struct registry_cursor *to, const struct registry_cursor *from);
 /* Closes the cursor. */

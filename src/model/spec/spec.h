@@ -174,6 +174,7 @@ bool spec_is_from_consul(const struct instance_spec *d); /* True if it has META_
 bool spec_is_container(const struct instance_spec *d);   /* True if it has CHECK_OF_CONTAINER. */
 /* Returns the part of the ID after its last hyphen, or "". It identifies the host if an agent has registered `d`. */
 const char *spec_agent_suffix(const struct instance_spec *d);
+#define AGENT_SUFFIX_LEN 8 /* Of the suffixes that agents use. */
 /* Returns the cluster node on whose host the instance is known to run, or NULL. That is known for an instance that is
  * bound to its node, or that a Consul client on the node's host has registered, unless it names an external node. */
 const char *spec_local_node(const struct instance_spec *d);

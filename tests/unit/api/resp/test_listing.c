@@ -7,6 +7,7 @@
 
 #include <cmocka.h>
 
+#include "base/array.h"
 #include "base/rng.h"
 #include "api/resp/listing.h"
 #include "tests/lib/c/protocol_fixture.h"
@@ -285,6 +286,59 @@ static void unfinished_listing_can_be_freed(void **state)
         run_numbered("DEREGISTER x## a\n", i);
 }
 
+static void start_agent_listing(const char *suffix)
+{
+    const struct render_context context = command_render_context(&f.server, &f.client.access);
+    list = listing_of_agent(&context, suffix);
+}
+
+static void agent_has_the_ids_with_its_suffix(void **state)
+{
+    static const struct {
+        const char *request, *header;
+    } cases[] = {{"AGENT qblyb9kf\n", "*3\r\n"},
+                 {"AGENT QBLYB9KF\n", "*3\r\n"},
+                 {"AGENT 8080\n", "*1\r\n"},
+                 {"AGENT zzzzzzzz\n", "*0\r\n"}};
+    run_command("REGISTER web 10.0.0.1 80 ID a-qblyb9kf\n");
+    run_command("REGISTER web 10.0.0.1 81 ID a-qblyb9kf\n");
+    run_command("REGISTER db 10.0.0.1 80 ID b-QBLYB9KF\n");
+    run_command("REGISTER db 10.0.0.2 80 ID c_qblyb9kf\n");
+    run_command("REGISTER db 10.0.0.3 80 ID qblyb9kf\n");
+    run_command("REGISTER db 10.0.0.5 80 ID e-8080\n");
+    run_command("REGISTER db 10.0.0.6 80 ID blocked-qblyb9kf\n");
+    run_command("DEREGISTER db blocked-qblyb9kf HOLD 1m\n");
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        assert_memory_equal(protocol_exchange(&f, cases[i].request), cases[i].header, strlen(cases[i].header));
+}
+
+static void instances_leave_during_listing_of_agent(void **state)
+{
+    for (unsigned i = 0; i < N; i++)
+        run_numbered("REGISTER x## 10.0.0.1 80 ID a-qblyb9kf\n", i);
+    start_agent_listing("qblyb9kf");
+    write_chunks(10);
+    for (unsigned i = 0; i < N; i++)
+        if (occurrences("service", i) > 0)
+            run_numbered("DEREGISTER x## a-qblyb9kf\n", i);
+    finish("*40\r\n", "$7\r\nservice\r\n", 0);
+    for (unsigned i = 0; i < N; i++)
+        assert_int_equal(occurrences("service", i), 1);
+}
+
+/* A listing that skips thousands of instances needs several chunks, however large they may be. */
+static void agent_does_not_scan_other_hosts(void **state)
+{
+    for (unsigned i = 0; i < 5000; i++) {
+        char line[64];
+        snprintf(line, sizeof(line), "REGISTER x%02u 10.0.0.1 %u ID a-%08u\n", i / 100, i + 1, i);
+        run_command(line);
+    }
+    start_agent_listing("00004999");
+    assert_true(write_chunk(10000));
+    assert_int_equal(occurrences("service", 49), 1);
+}
+
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -301,6 +355,9 @@ int main(void)
         TEST(check_origin_is_listed),
         TEST(overrides_are_listed_by_service),
         TEST(unfinished_listing_can_be_freed),
+        TEST(agent_has_the_ids_with_its_suffix),
+        TEST(instances_leave_during_listing_of_agent),
+        TEST(agent_does_not_scan_other_hosts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
