@@ -6,8 +6,10 @@
 #include <stddef.h>
 
 #include "base/list.h"
+#include "base/map.h"
 
 struct lane {
+    struct map_node node;
     struct list link;  /* In lanes.turns or lanes.visited. */
     struct list items; /* An item leaves with list_remove. */
     struct list *next; /* The item that lanes_next returns next, or &items after the last. */
@@ -15,6 +17,7 @@ struct lane {
 };
 
 struct lanes {
+    struct map by_name;
     struct list turns;   /* The first lane has the next turn. */
     struct list visited; /* The lanes whose items the current pass has all returned. */
 };
