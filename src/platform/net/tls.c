@@ -218,7 +218,8 @@ static int load(struct tls *t, struct err *e)
     SSL_CTX_set_cert_verify_callback(ctx, verify_servers_only, NULL);
     if (t->is_probe)
         tls_accept_old_servers(ctx, t->is_insecure);
-    tls_prefer_x25519(ctx);
+    else
+        tls_prefer_x25519(ctx);
     SSL_CTX_set_mode(ctx,
                      SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);
     if (t->is_resp) { /* RESP detects truncation itself. A peer must not cause unbounded work within one read. */

@@ -6,6 +6,7 @@
 #include "platform/net/tls_groups.h"
 
 #include <openssl/err.h>
+#include <string.h>
 
 #include "base/buf.h"
 #include "base/compat.h"
@@ -15,6 +16,7 @@
 #define GROUP_POST_QUANTUM_MIN 512
 
 #define GROUPS_MAX 128
+#define ORDER_MAX  1024
 
 struct groups {
     uint16_t ids[GROUPS_MAX];
@@ -95,17 +97,29 @@ static bool format_order(SSL *ssl, const struct groups *g, struct buf *out)
     return has_names;
 }
 
-void tls_prefer_x25519(SSL_CTX *ctx)
+/* Leaves `out` empty if the order needs no change, and after an error. */
+static void find_order(SSL_CTX *ctx, char out[ORDER_MAX])
 {
     SSL *client = SSL_new(ctx);
     if (client == NULL)
         return;
     const struct groups offered = offered_groups(client);
     struct buf order = {0};
-    if (has_x25519_after_classical(&offered) && format_order(client, &offered, &order))
-        SSL_CTX_ctrl(ctx, SSL_CTRL_SET_GROUPS_LIST, 0,
-                     (void *)(uintptr_t)buf_cstr(&order)); /* The macro drops const. */
+    if (has_x25519_after_classical(&offered) && format_order(client, &offered, &order) && order.len < ORDER_MAX)
+        strcpy(out, buf_cstr(&order));
     buf_fini(&order);
     SSL_free(client);
+}
+
+/* A client has a new context for each connection, but OpenSSL reads openssl.cnf only once. */
+void tls_prefer_x25519(SSL_CTX *ctx)
+{
+    static _Thread_local char order[ORDER_MAX];
+    static _Thread_local bool is_known;
+    if (!is_known)
+        find_order(ctx, order);
+    is_known = true;
+    if (order[0] != '\0')
+        SSL_CTX_set1_groups_list(ctx, order);
     ERR_clear_error();
 }
