@@ -19,6 +19,7 @@
 #include "base/xalloc.h"
 #include "control/core/io/log.h"
 #include "control/core/io/probes.h"
+#include "model/registry/backlog.h"
 #include "model/registry/registry.h"
 #include "nameserver/forward/io/module.h"
 #include "nameserver/forward/options.h"
@@ -28,6 +29,7 @@
 #include "platform/sys/sd_notify.h"
 
 #define HOST_NAME_MAX_LEN 256
+#define OVERLOAD_ALERT_MS 30000     /* A power-on of a large site takes less. */
 #define HEADROOM_BYTES    (1 << 20) /* more than a TLS handshake or a transaction of SQLite needs */
 #define HEADROOM_EVERY_MS 1000
 
@@ -59,6 +61,21 @@ static void retry_taken_ports(struct server *s)
     alerting_report(s->alerting, &c);
 }
 
+static void check_overload(struct server *s)
+{
+    static const char reason[] = "clients keep having to wait, so dead instances leave DNS later; give rollcalld and "
+                                 "etcd more CPU time or a faster disk, or block any flood of connections";
+    bool is_overloaded = registry_overload_ms(s->registry, s->time->now_ms) >= OVERLOAD_ALERT_MS;
+    if (is_overloaded && !s->is_overloaded)
+        log_event(LOG_LEVEL_WARN, "overloaded", "reason", reason, NULL);
+    else if (!is_overloaded && s->is_overloaded)
+        log_event(LOG_LEVEL_INFO, "overload_ended", NULL);
+    s->is_overloaded = is_overloaded;
+    const struct condition c = {
+        .subject = "load", .severity = SEVERITY_WARNING, .reason = is_overloaded ? reason : NULL};
+    alerting_report(s->alerting, &c);
+}
+
 /* Passes an event that a module emits to all running modules. Once the initial state has arrived from etcd, first
  * restores the saved health states and ends the wait for that state. */
 static void on_module_event(void *arg, enum module_event event)
@@ -68,6 +85,7 @@ static void on_module_event(void *arg, enum module_event event)
         server_shared_self_check(s);
         crashes_self_check(s);
         retry_taken_ports(s);
+        check_overload(s);
     }
     if (event == MODULE_SYNCED) {
         server_shared_update(s); /* before the modules start to accept requests */
@@ -164,6 +182,9 @@ static bool has_stalled(void *arg)
 static void on_iteration_begin(void *arg)
 {
     struct server *s = arg;
+    uint64_t behind_ms = main_loop_behind_ms(s->main_loop);
+    if (behind_ms != 0)
+        registry_note_busy_loop(s->registry, behind_ms, s->time->now_ms);
     modules_emit(&s->modules, MODULE_BEGIN);
     server_shared_update(s); /* A cluster node has just received its updates, and has published none. */
 }

@@ -58,6 +58,7 @@ struct server {
     struct main_loop *main_loop;
     const struct loop_time *time;
     uint64_t headroom_due_ms; /* when to test for free memory again, on the monotonic clock */
+    bool is_overloaded;
     struct host_cache *host_cache;
     struct resolver *resolver;
 

@@ -326,6 +326,71 @@ static void a_name_is_complete_after_that_cut(struct trial *t)
     expect_until(t, LONG_MS, "web", FOUR_HOSTS);
 }
 
+/* ── the servers are behind ── */
+
+static void begin_backlog(struct trial *t)
+{
+    t->world->flooded_ms = t->world->now_ms;
+}
+
+static void clients_that_wait_their_turn_stay(struct trial *t)
+{
+    add(t, HOSTS(1, 10), web);
+    settle(t);
+    begin_backlog(t);
+    begin(t, PORT_BLOCKED, HOSTS(1, 10));
+    for (unsigned n = 1; n <= 10; n++) {
+        expect_until(t, 6 * SECOND, "web", HOSTS(1, 10));
+        end(t, PORT_BLOCKED, HOST(n));
+    }
+    expect_until(t, DOWN_MS, "web", HOSTS(1, 10));
+}
+
+static void a_backlog_does_not_hide_a_dead_host(struct trial *t)
+{
+    start_four_web_hosts(t);
+    begin_backlog(t);
+    expect_until(t, 5 * SECOND, "web", FOUR_HOSTS);
+    begin(t, HOST_DIES, HOST(1));
+    expect_within(t, 2 * SUSPECT_MS, "web", HOSTS(2, 4));
+    expect_until(t, LONG_MS, "web", HOSTS(2, 4));
+}
+
+static uint32_t time_to_leave_after_power_on(struct trial *t, bool has_backlog)
+{
+    start_over(t);
+    start_four_web_hosts(t);
+    begin(t, SERVER_CRASHES, ALL_SERVERS);
+    begin(t, HOST_DIES, HOST(1));
+    wait_until(t, SILENT_MS);
+    if (has_backlog)
+        begin_backlog(t);
+    end(t, SERVER_CRASHES, ALL_SERVERS);
+    return time_until_hosts(t, LONG_MS, "web", HOSTS(2, 4));
+}
+
+static void a_host_that_stays_dead_is_not_excused(struct trial *t)
+{
+    uint32_t usual_ms = time_to_leave_after_power_on(t, false);
+    expect_same_time(t, "the removal", time_to_leave_after_power_on(t, true), usual_ms);
+}
+
+/* Host 4 keeps reconnecting, which shows that the backlog affects real clients. */
+static void a_lasting_overload_still_removes_a_silent_host(struct trial *t)
+{
+    add(t, FOUR_HOSTS, (struct backend_options){.service = "web", .is_unchecked = true});
+    settle(t);
+    begin_backlog(t);
+    begin(t, PORT_BLOCKED, HOST(1));
+    for (uint32_t ms = 0; ms < 136 * SECOND; ms += 8 * SECOND) {
+        begin(t, PORT_BLOCKED, HOST(4));
+        wait_until(t, 3 * SECOND);
+        end(t, PORT_BLOCKED, HOST(4));
+        wait_until(t, 5 * SECOND);
+    }
+    expect_absent_until(t, LONG_MS, "web", HOST(1));
+}
+
 /* ── programs hang, drain and restart ── */
 
 static void a_hung_majority_leaves(struct trial *t)
@@ -709,6 +774,10 @@ static const struct outcome {
     {NAMED(names_survive_a_long_downtime), EVERYWHERE},
     {NAMED(blocked_hosts_survive_a_rolling_restart), EVERYWHERE},
     {NAMED(blocked_hosts_survive_rejected_probes), EVERYWHERE},
+    {NAMED(clients_that_wait_their_turn_stay), EVERYWHERE},
+    {NAMED(a_backlog_does_not_hide_a_dead_host), EVERYWHERE},
+    {NAMED(a_host_that_stays_dead_is_not_excused), IN_CLUSTER},
+    {NAMED(a_lasting_overload_still_removes_a_silent_host), EVERYWHERE},
     {NAMED(a_block_keeps_both_kinds_of_check), AT_AGENT},
     {NAMED(both_kinds_survive_a_quick_rolling_restart), AT_AGENT},
     {NAMED(failures_leave_during_such_a_block), AT_AGENT},

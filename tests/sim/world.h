@@ -113,6 +113,7 @@ struct world {
     struct name names[NAMES_MAX];
     bool is_store_writable;   /* etcd is neither down nor full. */
     uint32_t server_event_ms; /* When a server last stopped or started. */
+    uint32_t flooded_ms;      /* A test sets this to now_ms to make TLS handshakes queue at all servers, or to 0. */
     struct buf timeline;      /* One line for each fault and each change of an observation. */
     struct world_servers *servers;
 };

@@ -11,6 +11,7 @@
 #include "base/text/cstr.h"
 #include "control/notify/alerts.h"
 #include "dns/wire.h"
+#include "model/registry/backlog.h"
 #include "tests/lib/c/dns_fixture.h"
 #include "tests/sim/node.h"
 
@@ -210,6 +211,8 @@ static void on_ticked(void *arg, struct node *n)
     if (n->cluster != NULL && !cluster_is_ready(n->cluster))
         return;
     set_view(s, n, VIEW_CURRENT);
+    if (w->flooded_ms != 0)
+        registry_note_busy_loop(n->registry, n->time.now_ms - (w->now_ms - w->flooded_ms), n->time.now_ms);
     if (!s->has_joined)
         join(w, n);
     alert_tracker_tick(s->tracker, n->time.wall_us);

@@ -8,6 +8,7 @@
 #include "base/text/nearest.h"
 #include "api/resp/command_private.h"
 #include "api/resp/listing.h"
+#include "model/registry/backlog.h"
 
 /* ── REGISTER ── */
 
@@ -241,7 +242,8 @@ enum command_outcome command_heartbeat(struct command_call *call)
             (struct event){.type = EVENT_OVERRIDE, .id = own, .actor = &access->actor, .u.override.is_off = true};
         return COMMAND_EVENT;
     }
-    resp_int(&call->reply, suspicions_heartbeat(s->suspicions, client, s->time->now_ms));
+    bool is_behind = registry_is_behind(s->registry, s->time->now_ms);
+    resp_int(&call->reply, suspicions_heartbeat(s->suspicions, client, is_behind, s->time->now_ms));
     return COMMAND_REPLIED;
 }
 

@@ -5,6 +5,7 @@
 #include "cluster/membership/messages.h"
 #include "cluster/store/record.h"
 #include "control/core/core.h"
+#include "model/registry/backlog.h"
 #include "model/registry/lease/overdue.h"
 
 #define CLOSED_PROBES 2 /* A port that has been open counts as closed after this many failures in a row. */
@@ -131,6 +132,8 @@ void silent_clients_update(struct silent_clients *s, struct instance *i)
         *c = (struct last_heard){
             .revision = i->revision, .outage = s->outage, .since_ms = s->until_ms, .port = SIGN_PENDING};
     }
+    if (!c->was_found_silent) /* The client may be waiting for this node. */
+        c->since_ms = MAX(c->since_ms, MIN(instance_excused_ms(i), s->until_ms));
     c->was_found_silent = silent_clients_know(s, i) && is_silent(s, i);
     bool is_heard = !is_quiet(s, i) && (c->was_heard || !i->is_silent);
     if (s->is_deaf && c->port == SIGN_SUCCESS) /* All clients may use other nodes, so a port must stand in. */

@@ -13,11 +13,13 @@
 
 #include "base/hash.h"
 #include "base/log.h"
+#include "model/registry/backlog.h"
 #include "platform/sys/thread.h"
 
 #define SLICE       5000
-#define INTERVAL_MS 1000 /* Minimum time between saves. Each instance adds 1 ms. */
-#define REFRESHES   24   /* Saves of an unchanged registry per snapshot_max_age. */
+#define INTERVAL_MS 1000   /* Minimum time between saves. Each instance adds 1 ms. */
+#define POSTPONE_MS 120000 /* Saves would take a third of the time of a node that is short of CPU. */
+#define REFRESHES   24     /* Saves of an unchanged registry per snapshot_max_age. */
 
 /* etcd cannot confirm its identity during an outage, so the prefix and the endpoints, in any order, stand for it. */
 void node_snapshot_init(struct local_node *n)
@@ -249,6 +251,8 @@ void node_snapshot_tick(struct local_node *n)
         s->has_changes = true;
     s->nodes_version = nodes_version;
     uint64_t due_ms = s->has_changes ? s->earliest_ms : s->refresh_ms;
+    if (registry_is_behind(n->late.registry, n->time->now_ms))
+        due_ms += POSTPONE_MS;
     if (s->is_enabled && s->stage == SAVE_IDLE && n->time->mono_ms >= due_ms)
         begin_save(n);
     continue_save(n, false);

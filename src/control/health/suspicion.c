@@ -406,16 +406,17 @@ static void note_return(struct suspicions *s, struct client_watch *client)
             note_alive(s, w);
 }
 
-uint32_t suspicions_heartbeat(struct suspicions *s, struct host_client *record, uint64_t now_ms)
+uint32_t suspicions_heartbeat(struct suspicions *s, struct host_client *record, bool is_behind, uint64_t now_ms)
 {
     struct client_watch *client = record != NULL ? record->watch : NULL;
     if (client == NULL)
         return UNUSED_HEARTBEAT_MS;
+    record->host->has_shown_life = true;
     bool was_on_time = wheel_is_armed(&client->late);
     if (!was_on_time)
         budget_charge(client->account, BUDGET_ADAPTIVE, 0, HEARTBEAT_COST);
     uint32_t interval_ms = MIN(budget_min_interval_ms(client->account) / HEARTBEAT_SPEEDUP, HEARTBEAT_MAX_MS);
-    uint64_t due_ms = now_ms + MAX(HEARTBEAT_MS, interval_ms);
+    uint64_t due_ms = now_ms + MAX(is_behind ? HEARTBEAT_MAX_MS : HEARTBEAT_MS, interval_ms);
     due_ms = (due_ms + HEARTBEAT_BATCH_MS / 2) / HEARTBEAT_BATCH_MS * HEARTBEAT_BATCH_MS;
     wheel_arm(&s->heartbeats, &client->late, due_ms + LATE_MS);
     if (!was_on_time)
@@ -537,8 +538,10 @@ static void note_miss(struct suspicions *s, struct address_watch *w)
     w->n_missed++;
     bool is_last = w->n_missed == phases[w->phase].n_syns;
     if (w->phase != PHASE_BURST) {
-        if (is_last)
+        if (is_last) {
+            w->client->record->host->has_missed_probe = true;
             give_up(s, w);
+        }
     } else if (w->is_confirmed) {
         consider_suspicion(s, w);
     } else if (w->n_missed == 1 || is_last) { /* The peers probe while the burst goes on, unless they are too busy. */
@@ -559,6 +562,7 @@ void suspicions_probe_done(struct suspicions *s, uint64_t probe, const struct pr
         if (w->phase == PHASE_FIRST_PROBE)
             list_move(&w->proven, &next_port(w)->link);
         w->retry_ms = 0;
+        w->client->record->host->has_shown_life = true;
         note_alive(s, w);
     } else if (result->kind == FAILURE_TIMEOUT) {
         note_miss(s, w);

@@ -37,9 +37,9 @@ void suspicions_free(struct suspicions *s); /* Does not access instances. Accept
 /* Follows an EFFECT_CHANGE. */
 void suspicions_change(struct suspicions *s, const struct registry_change *change);
 
-/* Notes a heartbeat. Returns the milliseconds until the next one is due, which grow if this node has many clients.
- * Here and in the next function, `client` is NULL for one without instances. */
-uint32_t suspicions_heartbeat(struct suspicions *s, struct host_client *client, uint64_t now_ms);
+/* Notes a heartbeat. Returns the milliseconds until the next one is due, which grow if this node has many clients
+ * or is behind with them. Here and in the next function, `client` is NULL for one without instances. */
+uint32_t suspicions_heartbeat(struct suspicions *s, struct host_client *client, bool is_behind, uint64_t now_ms);
 /* Notes that the connection of the heartbeats has been closed, which a dead host does not do. */
 void suspicions_disconnected(struct suspicions *s, const struct host_client *client);
 /* Treats every client that this node does not hear as late, because it may have used another node that has failed. */

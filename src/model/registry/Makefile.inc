@@ -4,6 +4,7 @@ libregistry_a_SOURCES = \
 	src/model/registry/actor.h \
 	src/model/registry/agents.c \
 	src/model/registry/agents.h \
+	src/model/registry/backlog.h \
 	src/model/registry/change.c \
 	src/model/registry/change.h \
 	src/model/registry/changelog.c \
@@ -48,6 +49,8 @@ libregistry_a_SOURCES = \
 	src/model/registry/instance.h \
 	src/model/registry/kv.c \
 	src/model/registry/kv.h \
+	src/model/registry/lease/grace.c \
+	src/model/registry/lease/grace.h \
 	src/model/registry/lease/holder.c \
 	src/model/registry/lease/holder.h \
 	src/model/registry/lease/hosts.c \

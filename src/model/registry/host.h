@@ -22,7 +22,9 @@ struct client_host {
     uint32_t n_instances, n_silent; /* Drained instances do not count, because their host may be off on purpose. */
     bool is_gone;   /* Its last instance left while most hosts were silent. It still counts towards that majority. */
     bool is_remote; /* It runs no server. */
-    char address[]; /* For the host of a server, that server's name. */
+    bool has_missed_probe; /* One of its ports has not answered this node's first probe. */
+    bool has_shown_life;   /* This node has had a connection, a heartbeat or an answer to such a probe from it. */
+    char address[];        /* For the host of a server, that server's name. */
 };
 
 struct host_client {

@@ -3,6 +3,7 @@
 #define MODEL_REGISTRY_PRIVATE_H
 
 #include "base/wheel.h"
+#include "model/registry/lease/grace.h"
 #include "model/registry/lease/hosts.h"
 #include "model/registry/override/override.h"
 #include "model/registry/quota/account.h"
@@ -35,6 +36,7 @@ struct registry {
     const void *names_arg;
     struct client_hosts hosts;
     struct list by_agent[AGENT_LISTS]; /* See agents.h. Each is initialized on first use. */
+    struct backlog backlog;
     struct registry_counts counts;
     struct setting_table settings;
     bool is_override_dirty;                  /* overrides_apply has work to do. */

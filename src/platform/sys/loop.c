@@ -15,6 +15,7 @@
 #include "base/minmax.h"
 #include "base/xalloc.h"
 
+#define BEHIND_MS         250 /* A request needs several iterations. */
 #define SLEEP_MAX_MS      (LEASE_CLOCK_STEP_MS * 9 / 10)
 #define MINUTE_MS         60000
 #define SLOW_ITERATION_MS 1000  /* An iteration that takes longer is logged. */
@@ -33,6 +34,7 @@ struct main_loop {
     struct lease_clock clock;
     bool is_paused;
     struct loop_time time;
+    uint64_t behind_ms; /* See main_loop_behind_ms. */
     uint64_t iterations, longest_ms, sum_ms, buckets[MAIN_LOOP_BUCKETS];
     /* Start of the current minute, and the longest iteration in the current and in the previous minute. */
     uint64_t minute_ms, cur_max_ms, prev_max_ms;
@@ -150,7 +152,13 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
     uint64_t next_ms = t->callbacks.next_ms(t->callbacks.arg);
     uint64_t spent_ms = clock_mono_ms() - t->time.mono_ms;
     record_duration(t, spent_ms);
+    if (t->slices[SLICES_HANDSHAKE].n_waiting == 0 && spent_ms < BEHIND_MS)
+        t->behind_ms = 0;
+    else if (t->behind_ms == 0)
+        t->behind_ms = t->time.now_ms;
     uint64_t sleep_ms = time_to_sleep_ms(t, next_ms, spent_ms);
+    if (t->behind_ms != 0) /* A sleep after one slow iteration must not count as being behind. */
+        sleep_ms = 0;
     if (!log_flush())
         sleep_ms = MIN(sleep_ms, LOG_RETRY_MS);
     timer_restart_from_now(loop, &t->timer, sleep_ms);
@@ -203,6 +211,11 @@ void main_loop_free(struct main_loop *t)
 struct slices *main_loop_slices(struct main_loop *t, enum slices_kind kind)
 {
     return &t->slices[kind];
+}
+
+uint64_t main_loop_behind_ms(const struct main_loop *t)
+{
+    return t->behind_ms;
 }
 
 void main_loop_pause_clock(struct main_loop *t, bool is_paused)

@@ -38,6 +38,9 @@ void main_loop_begin(struct main_loop *t);
 struct slices *main_loop_slices(struct main_loop *t, enum slices_kind kind); /* lives as long as `t` */
 /* Pauses or resumes the lease clock. No lease expires while it is paused. */
 void main_loop_pause_clock(struct main_loop *t, bool is_paused);
+/* Returns the time on the lease clock since which every iteration has been slow or has left TLS handshakes waiting, or
+ * 0 if the last one has done neither. */
+uint64_t main_loop_behind_ms(const struct main_loop *t);
 /* Sets loop_time.skew_ms, and corrects wall_us by it from the current iteration on. */
 void main_loop_set_skew(struct main_loop *t, int64_t skew_ms);
 /* Returns the time of the current iteration. The struct is updated in place and lives as long as `t`. */

@@ -22,6 +22,7 @@
 #include <unistd.h>
 
 #include "base/xalloc.h"
+#include "model/registry/backlog.h"
 #include "platform/net/sockopt.h"
 #include "base/minmax.h"
 #include "api/resp/io/server_private.h"
@@ -68,6 +69,7 @@ static void add_client(struct protocol_server *c, int fd, bool is_unix)
     c->counts.open++;
     c->counts.accepted++;
     conn->is_unix = is_unix;
+    registry_note_connection(c->shared.registry, conn->client.access.address);
     admission_add(&c->admission, &conn->admission, conn->client.access.address);
 }
 

@@ -34,33 +34,35 @@ void lease_renew(struct registry *r, struct entry *e, uint64_t now_ms, struct ef
         entry_arm(r, e, now_ms);
 }
 
-/* ── after a pause of this node ── */
+/* ── after a pause or a backlog of this node ── */
 
-/* Gives each TTL check at least half of its duration from the end of the pause. A delegated one expires only if its
- * tag is contested. */
+/* Gives each TTL check at least half of its duration. A delegated one expires only if its tag is contested, and a
+ * backlog must not delay that switch, because the rival's report has got through. */
 static void extend_ttl_checks(struct registry *r, struct entry *e)
 {
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++) {
         struct check_state *c = &e->pub.checks->states[i];
         const struct check_spec *spec = &e->pub.checks->specs[i];
-        uint64_t remainder_ms = spec->is_delegated ? CHECK_CONTEST_MS : remainder_after_pause_ms(spec->interval_ms);
-        uint64_t earliest_ms = r->resumed_ms + remainder_ms;
+        uint64_t earliest_ms = r->resumed_ms + CHECK_CONTEST_MS;
+        if (!spec->is_delegated)
+            earliest_ms = grace_end_ms(&e->pub, remainder_after_pause_ms(spec->interval_ms), 100);
         if (c->expiry_ms < earliest_ms)
             c->expiry_ms = earliest_ms;
     }
 }
 
-void entry_extend_after_pause(struct registry *r, struct entry *e, struct effects *out)
+void entry_grant_grace(struct registry *r, struct entry *e, struct effects *out)
 {
     uint64_t old_ms = e->pub.deadline_ms;
-    if (r->resumed_ms == 0 || !entry_is_registered(e) || e->pub.remote_owner != NULL)
+    if (!entry_is_registered(e) || e->pub.remote_owner != NULL || e->pub.verdict.state == STATE_LOST)
         return;
-    uint64_t earliest_ms = r->resumed_ms + remainder_after_pause_ms(e->pub.spec->lease_ms) + lease_slack(r, e);
+    uint64_t earliest_ms =
+        grace_end_ms(&e->pub, remainder_after_pause_ms(e->pub.spec->lease_ms) + lease_slack(r, e), 100);
     if (old_ms < earliest_ms) {
         e->pub.deadline_ms = earliest_ms;
         lease_changed(out, e, old_ms);
     }
-    overdue_extend(e, r->resumed_ms);
+    overdue_extend(e, grace_end_ms(&e->pub, renew_timeout_ms(e->pub.spec), 100));
     if (e->pub.verdict.state != STATE_CRITICAL) /* A critical instance needs a REPORT to return to service. */
         extend_ttl_checks(r, e);
 }

@@ -1,13 +1,14 @@
 /* RENEW_TIMEOUT: a client whose renewal is overdue counts as silent, which is evidence for the instance's grade.
  *
  * The client opts in, because only it knows how often it renews. Time in which the client could not have renewed does
- * not count: the timeout restarts after a restart or pause of the server, and waits for the next renewal after most
- * adoptions. */
+ * not count: the timeout restarts after a restart, pause or backlog of the server, and waits for the next renewal
+ * after most adoptions. */
 #include "model/registry/lease/overdue.h"
 
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "model/registry/entry.h"
 #include "model/registry/health/checks.h"
 
@@ -86,11 +87,10 @@ void overdue_adopt(struct entry *e, const struct node_info *previous)
         c->renew_by_ms -= clock_earlier(previous->unreachable_ms, c->renew_timeout_ms);
 }
 
-void overdue_extend(struct entry *e, uint64_t resumed_ms)
+void overdue_extend(struct entry *e, uint64_t earliest_ms)
 {
-    struct instance_checks *c = e->pub.checks;
-    if (is_running(e) && c->renew_by_ms < resumed_ms + c->renew_timeout_ms)
-        c->renew_by_ms = resumed_ms + c->renew_timeout_ms;
+    if (is_running(e))
+        e->pub.checks->renew_by_ms = MAX(e->pub.checks->renew_by_ms, earliest_ms);
 }
 
 uint64_t overdue_due_ms(const struct entry *e)

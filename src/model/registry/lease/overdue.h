@@ -24,8 +24,8 @@ void overdue_restore(struct entry *e, struct verdict v, uint64_t now_ms);
  * reachable, the countdown stops until the next renewal. If it is not, and the instance is on that host, the time for
  * which it has been unreachable is deducted. */
 void overdue_adopt(struct entry *e, const struct node_info *previous);
-/* Makes a running RENEW_TIMEOUT last for at least its full duration from `resumed_ms`, the end of this node's pause. */
-void overdue_extend(struct entry *e, uint64_t resumed_ms);
+/* Makes a running RENEW_TIMEOUT last at least until `earliest_ms`. */
+void overdue_extend(struct entry *e, uint64_t earliest_ms);
 /* Returns when the instance's RENEW_TIMEOUT ends, or UINT64_MAX if it is not counting down. */
 uint64_t overdue_due_ms(const struct entry *e);
 void overdue_expire(struct entry *e, uint64_t now_ms); /* Marks the renewal as overdue if RENEW_TIMEOUT has ended. */

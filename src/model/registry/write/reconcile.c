@@ -43,6 +43,8 @@ void op_submit(struct registry *r, struct op *op, uint64_t now_ms, struct effect
 {
     struct entry *e = op->entry;
     op->since_ms = now_ms;
+    if (op->cause == OP_REGISTER && entry_is_registered(e) && spec_has_keeper(op->spec))
+        backlog_note_return(&r->backlog, now_ms);
     if (e->pending != NULL) {
         list_push(&e->pending->waiting, &op->link);
         e->pending->n_waiting++;
@@ -86,6 +88,8 @@ void op_complete(struct registry *r, const struct store_update *update, uint64_t
     if (update->kind == UPDATE_DONE)
         quota_commit(r, op, now_ms);
     op_untrack(r, op);
+    if (op->request != 0 && op->entry != NULL && op->kind != STORE_PROXY)
+        backlog_note_write(&r->backlog, op->since_ms, now_ms);
     bool is_deferred = r->options.is_shared && op->cause == OP_REMOVE; /* It fails until a peer has been reached. */
     if (update->kind != UPDATE_DONE && !is_deferred)
         r->counts.store_failures++;
@@ -211,8 +215,8 @@ void entry_reconcile(struct registry *r, struct entry *e, uint64_t now_ms, struc
 {
     if (e->pub.is_silent)
         hosts_observe(&r->hosts, now_ms);
-    if (r->resumed_ms != 0)
-        entry_extend_after_pause(r, e, out);
+    if (r->resumed_ms != 0 || r->backlog.excused_ms != 0)
+        entry_grant_grace(r, e, out);
     if (e->pending == NULL)
         start_next_change(r, e, now_ms, out);
     entry_release_expired_block(e, now_ms);

@@ -5,6 +5,7 @@ import contextlib
 import errno
 import os
 import random
+import re
 import sqlite3
 import subprocess
 import threading
@@ -185,6 +186,21 @@ def test_slow_disk_delays_only_writes(faulty):
     writer.join()
     assert replies[0][0] == "b" and answered > 5, (replies, answered)
     disk.heal()
+
+
+def test_lasting_overload_raises_one_alert_until_it_ends(faulty):
+    s, disk = faulty
+    disk.slow("sync", 1.5)
+    weights = iter(range(1, 1000))
+
+    def is_reported():
+        call(s, "REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", 0, "WEIGHT", next(weights))
+        return "event=overloaded" in s.log()
+    wait_until(is_reported, 30 + TIMEOUT_S)
+    assert re.search("load.*faster disk", s.cli("alerts", check=False).stdout)
+    disk.heal()
+    wait_until(lambda: "faster disk" not in s.cli("alerts", check=False).stdout, 20 + TIMEOUT_S)
+    assert s.log().count("event=overloaded") == 1
 
 
 def test_hung_disk_does_not_keep_dead_instances_in_dns(faulty):

@@ -60,7 +60,7 @@ static unsigned run(unsigned ms, unsigned last_open)
 
 static void beat(const struct instance *i)
 {
-    suspicions_heartbeat(suspicions, instance_client(i), f.now_ms);
+    suspicions_heartbeat(suspicions, instance_client(i), false, f.now_ms);
 }
 
 static int set_up(void **state)

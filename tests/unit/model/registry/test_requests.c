@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "base/array.h"
+#include "model/registry/backlog.h"
 #include "model/registry/served.h"
 #include "model/registry/setting/value.h"
 #include "model/spec/attribute.h"
@@ -62,6 +63,25 @@ static void join_cluster(void)
 {
     run("shared");
     run("resume");
+}
+
+/* ── backlogs ── */
+
+static void flood_of_handshakes_delays_an_expiry_by_30_s_at_most(void **state)
+{
+    for (uint64_t delay_ms = 0; delay_ms < 30000; delay_ms += 1000) {
+        uint64_t registered_ms = f.now_ms;
+        run("register " WEB_A " ttl=30s");
+        while (registry_find(f.registry, "web", "a") != NULL) {
+            char command[32];
+            snprintf(command, sizeof(command), "at %llums", (unsigned long long)f.now_ms + 100);
+            run(command);
+            registry_note_busy_loop(f.registry, registered_ms + delay_ms, f.now_ms);
+            assert_in_range(f.now_ms - registered_ms, 0, 60000);
+        }
+        assert_true(delay_ms != 28000 || f.now_ms - registered_ms > 45000);
+        f.now_ms += 60000;
+    }
 }
 
 /* ── authors ── */
@@ -635,6 +655,7 @@ int main(void)
         TEST(amendment_that_waits_for_a_successor_keeps_the_new_holder),
         TEST(failed_write_of_a_silent_mark_is_retried_after_a_second),
         TEST(paused_node_remembers_the_renewals_that_it_refuses),
+        TEST(flood_of_handshakes_delays_an_expiry_by_30_s_at_most),
         TEST(refused_renewal_is_no_longer_overdue),
         TEST(reply_that_writes_nothing_waits_for_a_current_replica),
         TEST(report_for_another_node_waits_two_seconds_at_most),
