@@ -372,6 +372,15 @@ void client_close(struct client *c)
     abandon(c);
 }
 
+void client_watch_host(const struct client *c, uint32_t limit_ms)
+{
+    const int one = 1;
+    (void)setsockopt(c->fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof(one));
+    (void)setsockopt(c->fd, IPPROTO_TCP, TCP_KEEPIDLE, &one, sizeof(one));
+    (void)setsockopt(c->fd, IPPROTO_TCP, TCP_KEEPINTVL, &one, sizeof(one));
+    (void)setsockopt(c->fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &limit_ms, sizeof(limit_ms));
+}
+
 size_t client_server_count(const struct client *c)
 {
     return count_servers(c->options->server);

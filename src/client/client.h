@@ -75,6 +75,9 @@ void client_close(struct client *c); /* the client can be reopened afterwards */
 /* Makes the next client_open start with a server on this host, or else spreads the hosts over the servers that are as
  * near as the first one that is up. Skips the index `avoided`. Changes nothing if none is up. */
 void client_choose_server(struct client *c, size_t avoided);
+/* Makes the connection fail when the server's host has acknowledged nothing for about `limit_ms`, even while no request
+ * is in transit. A longer timeout then waits only for a host that is alive. Does nothing for a Unix socket. */
+void client_watch_host(const struct client *c, uint32_t limit_ms);
 /* Closes the connection and makes the next client_open start with the following server. */
 void client_failover(struct client *c);
 /* Returns true if the connected server, and every node of its cluster, knows the feature. Repeats HELLO if the latest

@@ -10,6 +10,13 @@
 #define OUTAGE_RETRY_MS    2000                  /* An outage refuses all clients, so none retries at once. */
 #define TIMEOUT_FACTOR_MAX 4
 
+/* A server that takes SLOW_MS for a request that needs no store is behind. For the next BEHIND_MS, it may be slow or
+ * unavailable for PATIENCE_MS, because moving to another one would add to the work of both. */
+#define SLOW_MS           500
+#define BEHIND_MS         60000
+#define PATIENCE_MS       10000
+#define PATIENCE_RENEWALS 4
+
 struct lease_round {
     struct lease_client *parent;
     struct buf requests;
@@ -203,6 +210,31 @@ void lease_client_reload(struct lease_client *c)
     client_settings_reload(c->settings, &c->options);
 }
 
+static void note_delay(struct lease_client *c, uint64_t sent_ms)
+{
+    uint64_t now_ms = clock_mono_ms();
+    if (now_ms >= sent_ms + SLOW_MS)
+        c->behind_until_ms = now_ms + BEHIND_MS;
+}
+
+static bool is_server_behind(const struct lease_client *c)
+{
+    return c->client.fd >= 0 && clock_mono_ms() < c->behind_until_ms;
+}
+
+/* A short lease leaves less time. Until this server has served the client, another node may own the leases, and know of
+ * no backlog. */
+static uint32_t patience_ms(const struct lease_client *c)
+{
+    uint32_t ms = (uint32_t)MIN(c->renew_ms, PATIENCE_MS / PATIENCE_RENEWALS) * PATIENCE_RENEWALS;
+    return c->served_ms != 0 ? ms : ms / 2;
+}
+
+static bool may_catch_up(const struct lease_client *c)
+{
+    return is_server_behind(c) && c->served_ms != 0 && clock_mono_ms() < c->served_ms + patience_ms(c);
+}
+
 /* A node that hangs must leave time for the next. If all have failed, they may only be slow. Each attempt adds
  * to their work, so a fleet whose timeouts did not grow would keep them overloaded. */
 static void limit_timeout(struct lease_client *c)
@@ -212,6 +244,10 @@ static void limit_timeout(struct lease_client *c)
     c->options.timeout_ms = c->timeout_ms * (uint32_t)MAX(n_rounds, 1);
     if (n_servers > 1 && n_rounds == 0)
         c->options.timeout_ms = (uint32_t)clock_earlier(c->timeout_ms, c->renew_ms);
+    if (!is_server_behind(c))
+        return;
+    client_watch_host(&c->client, c->options.timeout_ms);
+    c->options.timeout_ms = MAX(c->options.timeout_ms, patience_ms(c));
 }
 
 /* Chooses at the start, and after losing a server that has worked. Further attempts go through the list in order. If
@@ -231,8 +267,11 @@ int lease_client_open(struct lease_client *c, struct err *e)
         l->is_registered = false;
     c->due_ms = c->heartbeat_ms = 0;
     c->is_leaving = c->is_outage = false;
+    c->served_ms = c->behind_until_ms = 0;
     limit_timeout(c);
     int rc = client_open(&c->client, e);
+    if (rc == 0)
+        note_delay(c, c->client.hello_ms);
     c->has_chosen = rc != ERR_IO; /* If no server has responded, the choice was blind. */
     if (rc != ERR_IO)
         return rc;
@@ -246,9 +285,10 @@ int lease_client_open(struct lease_client *c, struct err *e)
  * may concern a blocked ID, or a store that is only slow. */
 static bool should_fail_over(const struct lease_round *r)
 {
+    const struct lease_client *c = r->parent;
     if (r->trouble.code != ERR_UNAVAILABLE)
         return true;
-    return !r->has_success && !r->parent->is_outage && client_server_count(&r->parent->client) > 1;
+    return !r->has_success && !c->is_outage && !may_catch_up(c) && client_server_count(&c->client) > 1;
 }
 
 int lease_client_sync(struct lease_client *c, struct err *e)
@@ -268,6 +308,8 @@ int lease_client_sync(struct lease_client *c, struct err *e)
         c->n_unanswered++;
     else if (is_renewal && was_prompt)
         c->n_unanswered = 0;
+    if (r.has_success)
+        c->served_ms = clock_mono_ms();
     bool must_fail_over = rc != 0;
     if (rc == 0 && r.trouble.code != 0) {
         *e = r.trouble;
@@ -322,6 +364,8 @@ int lease_client_tend(struct lease_client *c, struct err *e)
         c->due_ms = 0;
         return rc;
     }
+    note_delay(c, sent_ms);
+    limit_timeout(c);
     if (reply.number > 0)
         c->heartbeat_ms = sent_ms + (uint64_t)reply.number;
     if (c->due_ms > c->heartbeat_ms && c->due_ms != UINT64_MAX)
@@ -339,7 +383,7 @@ uint64_t lease_client_next_ms(const struct lease_client *c)
 void lease_client_back_off(struct lease_client *c)
 {
     uint64_t now_ms = clock_mono_ms();
-    bool is_staying = c->is_outage && c->client.fd >= 0;
+    bool is_staying = c->client.fd >= 0 && (c->is_outage || may_catch_up(c));
     uint64_t delay_ms = is_staying ? OUTAGE_RETRY_MS : backoff_next_ms(&c->backoff);
     uint64_t retry_ms = now_ms + clock_earlier(delay_ms, c->renew_ms);
     bool awaits_renewal = c->client.fd >= 0 && c->due_ms > now_ms; /* Failed changes must not postpone it. */
@@ -355,6 +399,7 @@ int lease_client_sync_now(struct lease_client *c, struct err *e)
         int rc = c->client.fd < 0 ? lease_client_open(c, e) : 0;
         if (rc != 0)
             return rc;
+        c->behind_until_ms = 0;
         uint64_t timeout_at_ms = clock_mono_ms() + c->options.timeout_ms;
         c->due_ms = 0;
         rc = lease_client_sync(c, e);

@@ -113,6 +113,29 @@ def test_a_dead_host_is_suspected_and_a_stalled_process_is_not(site):
 
 
 @pytest.mark.extended
+def test_an_agent_waits_for_a_slow_server_but_not_for_a_dead_host(site):
+    site.start_node(0)
+    site.start_node(1)
+    agent = site.add(2, "agent", site.servers)
+    number = wait_until(lambda: [n for n in (0, 1) if site.serves(nodes=[site.servers[n]])])[0]
+    chosen, other = site.servers[number], site.servers[1 - number]
+
+    def stall(seconds):
+        chosen.signal(signal.SIGSTOP)
+        stays(lambda: site.serves(2, nodes=[other]), seconds)
+
+    for seconds in 1.5, STALL_S:
+        stall(seconds)
+        chosen.signal(signal.SIGCONT)
+        stays(lambda: site.serves(nodes=[chosen]), 1)
+    stall(3)  # Its kernel has acknowledged the request.
+    site.network.cut(number)
+    wait_until(lambda: site.serves(nodes=[other]))
+    assert "request timed out" in agent.log()  # That is ETIMEDOUT: the kernel gave up before the agent would have.
+    chosen.signal(signal.SIGCONT)
+
+
+@pytest.mark.extended
 def test_a_cluster_needs_two_witnesses_and_notices_the_host_of_a_server(site):
     site.start_cluster()
     first, second, third = site.servers

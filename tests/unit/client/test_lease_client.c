@@ -387,6 +387,50 @@ static void server_is_kept_only_while_it_reports_an_outage(void **state)
     assert_false(is_connected());
 }
 
+/* Registers a lease at a server whose replies take `reply_ms`. Like the agent, the client renews it every 2.5 s. */
+static void register_at_busy_server(uint32_t reply_ms)
+{
+    f.client.renew_ms = 2500;
+    net_a->reply_ms = reply_ms;
+    register_lease();
+    net_a->reply_ms = 0;
+}
+
+static void server_that_is_behind_gets_ten_seconds_for_a_minute(void **state)
+{
+    register_at_busy_server(500);
+    assert_int_equal(step(), 0);
+    net_a->reply_ms = 9000;
+    assert_sends(step_when_due(), "a: RENEW web 1 HOLDER h; ");
+    net_a->reply_ms = 0;
+    fake_now_ms += 60000;
+    assert_int_equal(patience_ms(), 2500);
+}
+
+static void slow_store_earns_no_patience(void **state)
+{
+    register_at_busy_server(0);
+    assert_int_equal(step(), 0);
+    net_a->reply_ms = 2000;
+    assert_int_equal(step_when_due(), 0);
+    net_a->reply_ms = 0;
+    assert_int_equal(patience_ms(), 2500);
+}
+
+static void server_that_is_behind_may_be_unavailable_for_ten_seconds(void **state)
+{
+    register_at_busy_server(500);
+    uint64_t served_ms = fake_now_ms;
+    net_reply("a: RENEW", "-UNAVAILABLE stalled");
+    net_reply("a: REGISTER", "-UNAVAILABLE stalled");
+    while (step_when_due() != 0) {
+        assert_in_range(fake_now_ms - served_ms, 0, 12500);
+        lease_client_back_off(&f.client);
+    }
+    assert_log(&net.requests, "b: REGISTER web 1; ");
+    assert_true(fake_now_ms - served_ms >= 10000);
+}
+
 static void lost_connection_is_reported_before_other_trouble(void **state)
 {
     add_lease();
@@ -503,6 +547,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(server_is_kept_only_while_it_reports_an_outage, set_up, tear_down),
         cmocka_unit_test_setup_teardown(unavailable_server_is_kept_if_it_handles_something_or_is_alone, set_up,
                                         tear_down),
+        cmocka_unit_test_setup_teardown(server_that_is_behind_gets_ten_seconds_for_a_minute, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(slow_store_earns_no_patience, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(server_that_is_behind_may_be_unavailable_for_ten_seconds, set_up, tear_down),
         cmocka_unit_test_setup_teardown(lost_connection_is_reported_before_other_trouble, set_up, tear_down),
         cmocka_unit_test_setup_teardown(failed_preparation_sends_nothing_and_selects_the_next_server, set_up,
                                         tear_down),
