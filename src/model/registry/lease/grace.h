@@ -13,7 +13,7 @@ struct backlog {
     uint64_t returned_ms;                 /* See backlog_note_return. */
 };
 
-/* Notes that the store has handled a request that has been waiting since `since_ms`. */
+/* Notes that the store has handled a client's return, which has been waiting since `since_ms`. */
 void backlog_note_write(struct backlog *b, uint64_t since_ms, uint64_t now_ms);
 /* Notes that another node has taken an instance. While that goes on, clients may be waiting at any node. */
 void backlog_note_move(struct backlog *b, uint64_t now_ms);

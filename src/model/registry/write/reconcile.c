@@ -28,6 +28,12 @@
 
 /* ── the queue ── */
 
+/* Returns whether a lease client registers an existing instance, as it does on a new connection. */
+static bool is_return(const struct op *op)
+{
+    return op->cause == OP_REGISTER && entry_is_registered(op->entry) && spec_has_keeper(op->spec);
+}
+
 /* Starts an operation on an entry without a pending write: sends it to the store, or replies and frees it. */
 static void start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
@@ -43,7 +49,7 @@ void op_submit(struct registry *r, struct op *op, uint64_t now_ms, struct effect
 {
     struct entry *e = op->entry;
     op->since_ms = now_ms;
-    if (op->cause == OP_REGISTER && entry_is_registered(e) && spec_has_keeper(op->spec))
+    if (is_return(op))
         backlog_note_return(&r->backlog, now_ms);
     if (e->pending != NULL) {
         list_push(&e->pending->waiting, &op->link);
@@ -88,7 +94,7 @@ void op_complete(struct registry *r, const struct store_update *update, uint64_t
     if (update->kind == UPDATE_DONE)
         quota_commit(r, op, now_ms);
     op_untrack(r, op);
-    if (op->request != 0 && op->entry != NULL && op->kind != STORE_PROXY)
+    if (is_return(op) && op->kind != STORE_PROXY)
         backlog_note_write(&r->backlog, op->since_ms, now_ms);
     bool is_deferred = r->options.is_shared && op->cause == OP_REMOVE; /* It fails until a peer has been reached. */
     if (update->kind != UPDATE_DONE && !is_deferred)

@@ -194,7 +194,7 @@ def test_lasting_overload_raises_one_alert_until_it_ends(faulty):
     weights = iter(range(1, 1000))
 
     def is_reported():
-        call(s, "REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", 0, "WEIGHT", next(weights))
+        call(s, "REGISTER", "web", "10.0.0.2", 80, "ID", "b", "HOLDER", "h", "WEIGHT", next(weights))
         return "event=overloaded" in s.log()
     wait_until(is_reported, 30 + TIMEOUT_S)
     assert re.search("load.*faster disk", s.cli("alerts", check=False).stdout)
