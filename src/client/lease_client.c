@@ -10,10 +10,10 @@
 #define OUTAGE_RETRY_MS    2000                  /* An outage refuses all clients, so none retries at once. */
 #define TIMEOUT_FACTOR_MAX 4
 
-/* A server that takes SLOW_MS for a request that needs no store is behind. For the next BEHIND_MS, it may be slow or
- * unavailable for PATIENCE_MS, because moving to another one would add to the work of both. */
+/* A server that takes SLOW_MS for a request that needs no store counts as behind for BEHIND_MS. If another one is too,
+ * moving would only add to the work of both, so it may be slow or unavailable for PATIENCE_MS. */
 #define SLOW_MS           500
-#define BEHIND_MS         60000
+#define BEHIND_MS         120000
 #define PATIENCE_MS       10000
 #define PATIENCE_RENEWALS 4
 
@@ -213,13 +213,19 @@ void lease_client_reload(struct lease_client *c)
 static void note_delay(struct lease_client *c, uint64_t sent_ms)
 {
     uint64_t now_ms = clock_mono_ms();
-    if (now_ms >= sent_ms + SLOW_MS)
-        c->behind_until_ms = now_ms + BEHIND_MS;
+    if (now_ms < sent_ms + SLOW_MS)
+        return;
+    if (c->behind_index != c->client.server_index)
+        c->both_behind_until_ms = c->behind_until_ms;
+    c->behind_index = c->client.server_index;
+    c->behind_until_ms = now_ms + BEHIND_MS;
 }
 
-static bool is_server_behind(const struct lease_client *c)
+/* Returns whether the connected server is behind, and so is the one that was slow before it. */
+static bool are_servers_behind(const struct lease_client *c)
 {
-    return c->client.fd >= 0 && clock_mono_ms() < c->behind_until_ms;
+    bool is_behind = c->client.fd >= 0 && c->client.server_index == c->behind_index;
+    return is_behind && clock_mono_ms() < c->both_behind_until_ms;
 }
 
 /* A short lease leaves less time. Until this server has served the client, another node may own the leases, and know of
@@ -232,7 +238,7 @@ static uint32_t patience_ms(const struct lease_client *c)
 
 static bool may_catch_up(const struct lease_client *c)
 {
-    return is_server_behind(c) && c->served_ms != 0 && clock_mono_ms() < c->served_ms + patience_ms(c);
+    return are_servers_behind(c) && c->served_ms != 0 && clock_mono_ms() < c->served_ms + patience_ms(c);
 }
 
 /* A node that hangs must leave time for the next. If all have failed, they may only be slow. Each attempt adds
@@ -244,7 +250,7 @@ static void limit_timeout(struct lease_client *c)
     c->options.timeout_ms = c->timeout_ms * (uint32_t)MAX(n_rounds, 1);
     if (n_servers > 1 && n_rounds == 0)
         c->options.timeout_ms = (uint32_t)clock_earlier(c->timeout_ms, c->renew_ms);
-    if (!is_server_behind(c))
+    if (!are_servers_behind(c))
         return;
     client_watch_host(&c->client, c->options.timeout_ms);
     c->options.timeout_ms = MAX(c->options.timeout_ms, patience_ms(c));
@@ -267,7 +273,7 @@ int lease_client_open(struct lease_client *c, struct err *e)
         l->is_registered = false;
     c->due_ms = c->heartbeat_ms = 0;
     c->is_leaving = c->is_outage = false;
-    c->served_ms = c->behind_until_ms = 0;
+    c->served_ms = 0;
     limit_timeout(c);
     int rc = client_open(&c->client, e);
     if (rc == 0)
@@ -399,7 +405,7 @@ int lease_client_sync_now(struct lease_client *c, struct err *e)
         int rc = c->client.fd < 0 ? lease_client_open(c, e) : 0;
         if (rc != 0)
             return rc;
-        c->behind_until_ms = 0;
+        c->both_behind_until_ms = 0;
         uint64_t timeout_at_ms = clock_mono_ms() + c->options.timeout_ms;
         c->due_ms = 0;
         rc = lease_client_sync(c, e);

@@ -113,25 +113,34 @@ def test_a_dead_host_is_suspected_and_a_stalled_process_is_not(site):
 
 
 @pytest.mark.extended
-def test_an_agent_waits_for_a_slow_server_but_not_for_a_dead_host(site):
+def test_an_agent_waits_for_slow_servers_but_not_for_a_dead_host(site):
     site.start_node(0)
     site.start_node(1)
     agent = site.add(2, "agent", site.servers)
     number = wait_until(lambda: [n for n in (0, 1) if site.serves(nodes=[site.servers[n]])])[0]
-    chosen, other = site.servers[number], site.servers[1 - number]
+    other, number = site.servers[number], 1 - number
+    chosen = site.servers[number]
 
-    def stall(seconds):
-        chosen.signal(signal.SIGSTOP)
-        stays(lambda: site.serves(2, nodes=[other]), seconds)
+    def stall(node, seconds):
+        """The agent does not move meanwhile."""
+        n_failures = agent.log().count("server_failed")
+        node.signal(signal.SIGSTOP)
+        stays(lambda: agent.log().count("server_failed") == n_failures, seconds)
 
-    for seconds in 1.5, STALL_S:
-        stall(seconds)
-        chosen.signal(signal.SIGCONT)
-        stays(lambda: site.serves(nodes=[chosen]), 1)
-    stall(3)  # Its kernel has acknowledged the request.
+    def slow_down(node, seconds):
+        stall(node, seconds)
+        node.signal(signal.SIGCONT)
+        stays(lambda: site.serves(nodes=[node]), 1)
+
+    slow_down(other, 1.5)
+    other.signal(signal.SIGSTOP)  # One slow server is no reason to stay.
+    wait_until(lambda: site.serves(nodes=[chosen]))
+    other.signal(signal.SIGCONT)
+    slow_down(chosen, 1.5)
+    slow_down(chosen, STALL_S)
+    stall(chosen, 3)  # Its kernel has acknowledged the request.
     site.network.cut(number)
-    wait_until(lambda: site.serves(nodes=[other]))
-    assert "request timed out" in agent.log()  # That is ETIMEDOUT: the kernel gave up before the agent would have.
+    agent.wait_log("request timed out")  # That is ETIMEDOUT: the kernel gave up before the agent would have.
     chosen.signal(signal.SIGCONT)
 
 

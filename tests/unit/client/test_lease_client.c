@@ -387,40 +387,43 @@ static void server_is_kept_only_while_it_reports_an_outage(void **state)
     assert_false(is_connected());
 }
 
-/* Registers a lease at a server whose replies take `reply_ms`. Like the agent, the client renews it every 2.5 s. */
-static void register_at_busy_server(uint32_t reply_ms)
+/* Registers a lease at the server b and then at a, whose replies take these times. Like the agent, the client renews
+ * it every 2.5 s. */
+static void register_at_busy_servers(uint32_t b_ms, uint32_t a_ms)
 {
+    f.client.options.server = "b,a";
     f.client.renew_ms = 2500;
-    net_a->reply_ms = reply_ms;
+    net_b->round_trip_us = 0;
+    net_a->round_trip_us = 50000;
+    net_b->reply_ms = b_ms;
+    net_a->reply_ms = a_ms;
     register_lease();
-    net_a->reply_ms = 0;
+    client_failover(&f.client.client);
+    assert_sends(step(), "a: REGISTER web 1; ");
+    assert_int_equal(step(), 0);
+    net_a->reply_ms = net_b->reply_ms = 0;
 }
 
-static void server_that_is_behind_gets_ten_seconds_for_a_minute(void **state)
+static void servers_that_are_behind_get_ten_seconds_for_two_minutes(void **state)
 {
-    register_at_busy_server(500);
-    assert_int_equal(step(), 0);
+    register_at_busy_servers(500, 500);
     net_a->reply_ms = 9000;
     assert_sends(step_when_due(), "a: RENEW web 1 HOLDER h; ");
     net_a->reply_ms = 0;
-    fake_now_ms += 60000;
+    fake_now_ms += 120000;
     assert_int_equal(patience_ms(), 2500);
 }
 
-static void slow_store_earns_no_patience(void **state)
+static void one_slow_server_earns_no_patience(void **state)
 {
-    register_at_busy_server(0);
-    assert_int_equal(step(), 0);
-    net_a->reply_ms = 2000;
-    assert_int_equal(step_when_due(), 0);
-    net_a->reply_ms = 0;
+    register_at_busy_servers(0, 500);
     assert_int_equal(patience_ms(), 2500);
 }
 
 static void server_that_is_behind_may_be_unavailable_for_ten_seconds(void **state)
 {
-    register_at_busy_server(500);
-    uint64_t served_ms = fake_now_ms;
+    register_at_busy_servers(500, 500);
+    uint64_t served_ms = fake_now_ms - 500; /* A slow heartbeat has followed the registration. */
     net_reply("a: RENEW", "-UNAVAILABLE stalled");
     net_reply("a: REGISTER", "-UNAVAILABLE stalled");
     while (step_when_due() != 0) {
@@ -547,8 +550,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(server_is_kept_only_while_it_reports_an_outage, set_up, tear_down),
         cmocka_unit_test_setup_teardown(unavailable_server_is_kept_if_it_handles_something_or_is_alone, set_up,
                                         tear_down),
-        cmocka_unit_test_setup_teardown(server_that_is_behind_gets_ten_seconds_for_a_minute, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(slow_store_earns_no_patience, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(servers_that_are_behind_get_ten_seconds_for_two_minutes, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(one_slow_server_earns_no_patience, set_up, tear_down),
         cmocka_unit_test_setup_teardown(server_that_is_behind_may_be_unavailable_for_ten_seconds, set_up, tear_down),
         cmocka_unit_test_setup_teardown(lost_connection_is_reported_before_other_trouble, set_up, tear_down),
         cmocka_unit_test_setup_teardown(failed_preparation_sends_nothing_and_selects_the_next_server, set_up,
