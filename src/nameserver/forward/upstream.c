@@ -15,8 +15,8 @@
 #define TIMEOUT_COST_US 10000000 /* Ranking penalty for each consecutive timeout. */
 #define ERROR_COST_US   50000    /* Ranking penalty for each consecutive error, up to ERRORS_MAX. */
 #define ERRORS_MAX      20
-#define SKIP_MS         100 /* An upstream is skipped for the rest of such a period after SKIP_AFTER network errors. */
-#define SKIP_AFTER      40
+#define SKIP_MS         50 /* An upstream is skipped if it has more than one network error in this time, */
+#define SKIP_AFTER      40 /* after this many at once. */
 #define SILENT_MS       3000
 #define RTO_INITIAL_MS  400 /* Retransmission timeout for an upstream that has never responded. */
 #define RTO_MIN_MS      200 /* Allows time for the upstream to recurse. */
@@ -51,7 +51,7 @@ void forward_server_assign(struct forward *f, size_t slot, const struct forward_
     atomic_store_explicit(&upstream->rtt_us, 0, memory_order_relaxed);
     atomic_store_explicit(&upstream->timeouts, 0, memory_order_relaxed);
     atomic_store_explicit(&upstream->errors, 0, memory_order_relaxed);
-    upstream->deviation_us = upstream->tcp_timeouts = upstream->n_unreachable = 0;
+    upstream->deviation_us = upstream->tcp_timeouts = 0;
     upstream->tried_ms = upstream->sent_ms = upstream->observed_ms = 0;
     upstream->unreachable_ms = upstream->probed_ms = upstream->waiting_since_ms = 0;
     for (size_t k = 0; k < FORWARD_UDP_SOCKETS; k++)
@@ -165,18 +165,14 @@ uint32_t forward_server_rto_ms(const struct forward *f, uint8_t server)
 
 bool forward_server_is_reachable(const struct forward *f, uint8_t server, uint64_t now_ms)
 {
-    const struct forward_upstream *upstream = &f->upstreams[server];
-    return upstream->n_unreachable < SKIP_AFTER || now_ms - upstream->unreachable_ms >= SKIP_MS;
+    return f->upstreams[server].unreachable_ms <= now_ms + (SKIP_AFTER - 1) * SKIP_MS;
 }
 
 void forward_server_unreachable(struct forward *f, uint8_t server, uint64_t now_ms)
 {
     struct forward_upstream *upstream = &f->upstreams[server];
-    if (now_ms - upstream->unreachable_ms >= SKIP_MS) {
-        upstream->unreachable_ms = now_ms;
-        upstream->n_unreachable = 0;
-    }
-    upstream->n_unreachable++;
+    uint64_t paid_ms = MAX(upstream->unreachable_ms, now_ms) + SKIP_MS;
+    upstream->unreachable_ms = MIN(paid_ms, now_ms + SKIP_AFTER * SKIP_MS);
     forward_server_timed_out(f, server, now_ms, now_ms);
 }
 

@@ -193,7 +193,7 @@ static void reassigned_slot_forgets_its_server(void **state)
     time_out(A, 1);
     struct forward_upstream *a = &f->upstreams[A];
     a->rcode = 0; /* It means nothing without errors. */
-    a->tcp_timeouts = a->n_unreachable = 1;
+    a->tcp_timeouts = 1;
     a->tried_ms = a->sent_ms = a->unreachable_ms = a->probed_ms = 1;
     a->waiting_since_ms = 1;
     forward_server_assign(f, A, &fresh.server);
