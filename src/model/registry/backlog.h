@@ -13,8 +13,6 @@ struct registry;
 
 /* Notes that the event loop has been keeping clients waiting ever since `since_ms`. */
 void registry_note_busy_loop(struct registry *r, uint64_t since_ms, uint64_t now_ms);
-/* Notes a connection from the address, even one that has yet to authenticate. */
-void registry_note_connection(struct registry *r, const char *address);
 
 /* Returns the time of the latest backlog that counts, or 0. None does if the instance's host has ignored a probe and
  * has shown no sign of life, as one that stays dead through a power-on. */

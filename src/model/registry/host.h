@@ -78,6 +78,8 @@ uint64_t registry_client_key(const struct registry *r, const char *keeper, const
 /* These return NULL if there is no such record. */
 struct host_client *registry_client(const struct registry *r, uint64_t key);
 struct client_host *registry_host(const struct registry *r, const char *address);
+/* Notes a connection from the address, even one that has yet to authenticate. */
+void registry_note_connection(struct registry *r, const char *address);
 
 struct silent_counts {
     uint32_t n_hosts, n_silent;

@@ -22,7 +22,7 @@
 #include <unistd.h>
 
 #include "base/xalloc.h"
-#include "model/registry/backlog.h"
+#include "model/registry/host.h"
 #include "platform/net/sockopt.h"
 #include "base/minmax.h"
 #include "api/resp/io/server_private.h"

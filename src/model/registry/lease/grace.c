@@ -63,13 +63,6 @@ void backlog_note_return(struct backlog *b, uint64_t now_ms)
     b->returned_ms = now_ms;
 }
 
-void registry_note_connection(struct registry *r, const char *address)
-{
-    struct client_host *host = registry_host(r, address);
-    if (host != NULL)
-        host->has_shown_life = true;
-}
-
 uint64_t instance_excused_ms(const struct instance *i)
 {
     const struct host_client *client = instance_client(i);
