@@ -4,6 +4,7 @@ libbase_a_SOURCES = \
 	src/base/arena.h \
 	src/base/array.h \
 	src/base/backoff.h \
+	src/base/bucket.h \
 	src/base/buf.c \
 	src/base/buf.h \
 	src/base/clock.c \

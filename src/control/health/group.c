@@ -45,16 +45,6 @@ void group_leave(struct map *groups, struct group_member *member)
     }
 }
 
-bool group_admit(uint64_t *bucket_empty_ms, uint64_t gap_ms, unsigned burst, uint64_t now_ms)
-{
-    if (*bucket_empty_ms < now_ms)
-        *bucket_empty_ms = now_ms;
-    if (*bucket_empty_ms > now_ms + (burst - 1) * gap_ms)
-        return false;
-    *bucket_empty_ms += gap_ms;
-    return true;
-}
-
 void groups_fini(struct map *groups)
 {
     MAP_FOR_EACH_SAFE (struct slot_group, group, groups, node)

@@ -28,9 +28,6 @@ struct slot_group *group_find(const struct map *groups, uint64_t hash);
 void group_join(struct map *groups, struct group_member *member, uint64_t hash);
 /* Removes `member` from its group, if it is in one, and frees a group that becomes empty. */
 void group_leave(struct map *groups, struct group_member *member);
-/* Applies the rate limit of a group or of one member, which allows `burst` events in a row and then one per `gap_ms`.
- * Counts the event and returns true if it is allowed. */
-bool group_admit(uint64_t *bucket_empty_ms, uint64_t gap_ms, unsigned burst, uint64_t now_ms);
 /* Frees the map and its groups, without accessing their members. */
 void groups_fini(struct map *groups);
 

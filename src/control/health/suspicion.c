@@ -11,11 +11,11 @@
 #include <string.h>
 
 #include "base/backoff.h"
+#include "base/bucket.h"
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/must.h"
 #include "base/xalloc.h"
-#include "control/health/group.h"
 
 #define HEARTBEAT_MS        500
 #define HEARTBEAT_MAX_MS    2000 /* Whatever the budget says. A client renews nearly as often anyway. */
@@ -506,7 +506,7 @@ bool suspicions_next_task(struct suspicions *s, uint64_t now_ms, struct suspicio
     }
     if (fair_is_empty(&s->waiting))
         return false;
-    if (!group_admit(&s->bucket_empty_us, SYN_GAP_US, SYN_BURST, now_ms * 1000)) {
+    if (!bucket_admit(&s->bucket_empty_us, SYN_GAP_US, SYN_BURST, now_ms * 1000)) {
         s->resume_ms = now_ms + WHEEL_TICK_MS;
         return false;
     }

@@ -6,6 +6,7 @@
  * queries skips an unreachable upstream, because each attempt would replace a socket. */
 #include "nameserver/forward/upstream.h"
 
+#include "base/bucket.h"
 #include "base/minmax.h"
 
 #define RECHECK_MS      10000 /* A healthy upstream receives a duplicate query after being idle this long. */
@@ -165,14 +166,12 @@ uint32_t forward_server_rto_ms(const struct forward *f, uint8_t server)
 
 bool forward_server_is_reachable(const struct forward *f, uint8_t server, uint64_t now_ms)
 {
-    return f->upstreams[server].unreachable_ms <= now_ms + (SKIP_AFTER - 1) * SKIP_MS;
+    return bucket_has_room(f->upstreams[server].unreachable_ms, SKIP_MS, SKIP_AFTER, now_ms);
 }
 
 void forward_server_unreachable(struct forward *f, uint8_t server, uint64_t now_ms)
 {
-    struct forward_upstream *upstream = &f->upstreams[server];
-    uint64_t paid_ms = MAX(upstream->unreachable_ms, now_ms) + SKIP_MS;
-    upstream->unreachable_ms = MIN(paid_ms, now_ms + SKIP_AFTER * SKIP_MS);
+    (void)bucket_admit(&f->upstreams[server].unreachable_ms, SKIP_MS, SKIP_AFTER, now_ms);
     forward_server_timed_out(f, server, now_ms, now_ms);
 }
 
