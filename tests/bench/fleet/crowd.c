@@ -89,9 +89,6 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int revents)
 static void start_agent(struct host *h)
 {
     const char *name = h->words[WORD_NAME];
-    cli_init(&h->cli);
-    if (agent_options_parse(&h->cli, h->n_words - WORD_OPTIONS, h->words + WORD_OPTIONS, &h->options) != CLI_OK)
-        exit(CLI_USAGE);
     const struct inventory_options inventory = {.host_name = name,
                                                 .identity = identity_find(name, h->options.services),
                                                 .seed = random_u64(),
@@ -172,6 +169,9 @@ static int power_on(const char *command)
     while (rest != NULL && h->n_words < WORDS_MAX)
         h->words[h->n_words++] = strsep(&rest, "\t");
     must(h->n_words > WORD_OPTIONS);
+    cli_init(&h->cli); /* Not on the host's thread, because getopt has global state. */
+    if (agent_options_parse(&h->cli, h->n_words - WORD_OPTIONS, h->words + WORD_OPTIONS, &h->options) != CLI_OK)
+        exit(CLI_USAGE);
     h->power_fd = eventfd(0, 0);
     pthread_t thread;
     if (h->power_fd < 0 || thread_start(&thread, NULL, run_host, h) != 0)
