@@ -7,6 +7,8 @@
  * - If the connection is refused or breaks, all its requests fail immediately. It does not matter whether the peer
  *   processed them, because renewals are idempotent.
  * - If the oldest request times out and nothing was received since it was sent, the connection counts as broken.
+ *   One that the peer's host has just accepted, and that carries only pings, is kept for HANDSHAKE_MS. Two busy nodes
+ *   would otherwise start a TLS handshake every second, and finish none.
  * - After a failure, only pings may reconnect for RECONNECT_MS. Other requests fail at once instead of waiting.
  * - If one reply is late while others arrive, only that request fails. The slot's generation changes, so the late reply
  *   is ignored.
@@ -39,6 +41,7 @@
 #define SLOT_BITS      16
 #define SLOTS_RESERVED 8192
 #define RECONNECT_MS   1000 /* Delay before reconnecting to a failed node. */
+#define HANDSHAKE_MS   4000 /* A ping that arrives this late does not yet suggest a wrong clock. */
 #define READ_MAX       65536
 #define INPUT_MAX      (2 * READ_MAX)
 
@@ -68,6 +71,7 @@ struct peer {
     bool is_turned_away;      /* It was accepted, but TLS failed or the server declined to serve it. */
     bool is_down_logged;      /* The peer has been logged as unreachable. */
     uint64_t reconnect_ms;    /* Earliest time to reconnect while in PEER_CLOSED. */
+    uint64_t handshake_ms;    /* End of HANDSHAKE_MS, or 0 after a request that must not arrive late. */
     uint64_t received_ms;
     struct list pending; /* Requests awaiting a reply, oldest first. */
     struct buf in, out;
@@ -458,6 +462,7 @@ static int connect_peer(struct peer *peer, struct err *e)
     ev_io_set(&peer->io, fd, EV_WRITE);
     ev_io_start(peer->peers->options.loop, &peer->io);
     peer->state = PEER_CONNECTING;
+    peer->handshake_ms = now_ms(peer->peers) + HANDSHAKE_MS;
     return 0;
 }
 
@@ -560,6 +565,8 @@ static void send_request(struct peers *peers, const struct peer_address *to, con
         complete(p, q, ERR_UNAVAILABLE, 0, NULL);
         return;
     }
+    if (!q->is_ping)
+        peer->handshake_ms = 0;
     q->peer = peer;
     list_push(&peer->pending, &q->link);
 }
@@ -573,7 +580,9 @@ static void expire_requests(struct peer *peer)
     LIST_WHILE_FIRST (struct peer_call, q, &peer->pending, link) {
         if (q->deadline_ms > now_ms(peer->peers))
             return;
-        if (peer->received_ms < q->sent_ms) {
+        if (peer->state == PEER_OPEN && !peer->is_verified && now_ms(peer->peers) < peer->handshake_ms) {
+            peer->reconnect_ms = peer->handshake_ms;
+        } else if (peer->received_ms < q->sent_ms) {
             peer->is_host_unreachable = peer->state == PEER_CONNECTING;
             if (peer->state == PEER_CONNECTING)
                 fail_peer(peer, "timeout while connecting to the peer");

@@ -395,6 +395,31 @@ static void connection_that_is_never_accepted_means_unreachable(void **state)
     close(other);
 }
 
+/* Sends a ping that the peer leaves unanswered for a second. */
+static void miss_ping(void)
+{
+    const struct proxy_request ping = {.kind = PEER_PING, .service = "", .id = "", .from = "a"};
+    results[0].is_done = false;
+    n_received = received[0] = 0;
+    peers->vtable->request(peers, PEER_B, &ping, TIMEOUT_MS, on_done, &results[0]);
+    wait_received("PING");
+    now.mono_ms += 1000;
+    wait_done(0);
+    assert_int_equal(results[0].code, ERR_UNAVAILABLE);
+}
+
+static void busy_peer_gets_four_seconds_for_the_handshake_of_a_ping(void **state)
+{
+    for (int i = 0; i < 3; i++) {
+        miss_ping();
+        assert_int_equal(exchange(PEER_B, PEER_LEASE), ERR_UNAVAILABLE); /* It must not arrive late. */
+    }
+    assert_logged("");
+    miss_ping();
+    assert_logged("node_unreachable; ");
+    assert_int_equal(n_connects, 1);
+}
+
 static void failure_and_recovery_are_logged_once(void **state)
 {
     close(listener);
@@ -564,6 +589,7 @@ int main(void)
         ROW(disconnect_fails_pending_requests),
         ROW(only_pings_learn_that_the_host_is_unreachable),
         ROW(connection_that_is_never_accepted_means_unreachable),
+        ROW(busy_peer_gets_four_seconds_for_the_handshake_of_a_ping),
         ROW(failure_and_recovery_are_logged_once),
         ROW(successful_ping_ends_the_backoff),
         ROW(idle_connection_may_close),
