@@ -341,6 +341,7 @@ void client_init(struct client *c, const struct client_options *options)
     c->tls = NULL;
     c->options = options;
     c->feature_level = 0;
+    c->is_overloaded = false;
     c->hello_ms = 0;
     c->wait = (struct client_wait){.deadline_ms = UINT64_MAX, .interrupt_fd = -1};
 }
@@ -360,6 +361,7 @@ static void abandon(struct client *c)
     tls_close(c->tls);
     signal(SIGPIPE, on_pipe);
     c->tls = NULL;
+    c->is_overloaded = false;
     if (c->fd >= 0)
         close(c->fd);
     c->fd = -1;
@@ -512,7 +514,7 @@ static int open_any(struct client *c, struct tls *tls, struct err *e)
     return err_set(e, rc, "%s; %s", cause.text, c->options->tls_note);
 }
 
-/* Sends HELLO, and notes the feature level in its reply. Returns 0, or an error of client_call or hello_check. */
+/* Sends HELLO, and notes what its reply says. Returns 0, or an error of client_call or hello_check. */
 static int send_hello(struct client *c, struct err *e)
 {
     struct reply hello;
@@ -526,6 +528,7 @@ static int send_hello(struct client *c, struct err *e)
     rc = hello_check(&hello, server, e);
     if (rc == 0)
         c->feature_level = reply_field_number(&hello, "feature_level", 0);
+    c->is_overloaded = reply_field_is_true(&hello, "overloaded");
     reply_fini(&hello);
     return rc;
 }

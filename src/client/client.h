@@ -59,7 +59,8 @@ struct client {
     bool has_begun_tls;      /* a server has accepted the latest attempt to connect, at least for a handshake */
     struct reply_source source;
     int64_t feature_level; /* from the latest HELLO */
-    uint64_t hello_ms;     /* when that was sent, on the monotonic clock */
+    bool is_overloaded;    /* from the same: the server is behind with its clients, and so are its peers */
+    uint64_t hello_ms;     /* when it was sent, on the monotonic clock */
 };
 
 /* Initializes an unconnected client, which borrows `options`. */

@@ -5,15 +5,14 @@
 
 #include "base/clock.h"
 #include "base/minmax.h"
+#include "base/text/ascii.h"
 
 #define FLUSH_AT           (CLIENT_PIPELINE / 2) /* requests */
 #define OUTAGE_RETRY_MS    2000                  /* An outage refuses all clients, so none retries at once. */
 #define TIMEOUT_FACTOR_MAX 4
 
-/* A server that takes SLOW_MS for a request that needs no store counts as behind for BEHIND_MS. If another one is too,
- * moving would only add to the work of both, so it may be slow or unavailable for PATIENCE_MS. */
-#define SLOW_MS           500
-#define BEHIND_MS         120000
+/* While all servers are overloaded, moving would only add to their work. One may then be slow or unavailable for this
+ * long. */
 #define PATIENCE_MS       10000
 #define PATIENCE_RENEWALS 4
 
@@ -175,6 +174,11 @@ static int run_pass(struct lease_round *r, bool is_wanted, bool is_renewal, stru
 static int run_round(struct lease_round *r, bool is_renewal, struct err *e)
 {
     int rc = r->parent->callbacks->prepare(r->parent, is_renewal, e);
+    if (rc == ERR_UNAVAILABLE && ascii_has_prefix(e->text, LEASE_OUTAGE)) { /* All nodes are starting. */
+        r->parent->is_outage = true;
+        r->trouble = *e;
+        return 0;
+    }
     if (rc == 0) {
         plan_ports(r->parent);
         rc = run_pass(r, true, is_renewal, e);
@@ -210,24 +214,6 @@ void lease_client_reload(struct lease_client *c)
     client_settings_reload(c->settings, &c->options);
 }
 
-static void note_delay(struct lease_client *c, uint64_t sent_ms)
-{
-    uint64_t now_ms = clock_mono_ms();
-    if (now_ms < sent_ms + SLOW_MS)
-        return;
-    if (c->behind_index != c->client.server_index)
-        c->both_behind_until_ms = c->behind_until_ms;
-    c->behind_index = c->client.server_index;
-    c->behind_until_ms = now_ms + BEHIND_MS;
-}
-
-/* Returns whether the connected server is behind, and so is the one that was slow before it. */
-static bool are_servers_behind(const struct lease_client *c)
-{
-    bool is_behind = c->client.fd >= 0 && c->client.server_index == c->behind_index;
-    return is_behind && clock_mono_ms() < c->both_behind_until_ms;
-}
-
 /* A short lease leaves less time. Until this server has served the client, another node may own the leases, and know of
  * no backlog. */
 static uint32_t patience_ms(const struct lease_client *c)
@@ -236,9 +222,11 @@ static uint32_t patience_ms(const struct lease_client *c)
     return c->served_ms != 0 ? ms : ms / 2;
 }
 
-static bool may_catch_up(const struct lease_client *c)
+/* Returns whether to stay with a server that is unavailable, because the others are no better off. */
+static bool is_worth_waiting(const struct lease_client *c)
 {
-    return are_servers_behind(c) && c->served_ms != 0 && clock_mono_ms() < c->served_ms + patience_ms(c);
+    bool was_served_lately = c->served_ms != 0 && clock_mono_ms() < c->served_ms + patience_ms(c);
+    return c->is_outage || (c->client.is_overloaded && was_served_lately);
 }
 
 /* A node that hangs must leave time for the next. If all have failed, they may only be slow. Each attempt adds
@@ -250,9 +238,11 @@ static void limit_timeout(struct lease_client *c)
     c->options.timeout_ms = c->timeout_ms * (uint32_t)MAX(n_rounds, 1);
     if (n_servers > 1 && n_rounds == 0)
         c->options.timeout_ms = (uint32_t)clock_earlier(c->timeout_ms, c->renew_ms);
-    if (!are_servers_behind(c))
+    if (!c->client.is_overloaded)
         return;
-    client_watch_host(&c->client, c->options.timeout_ms);
+    if (!c->watches_host)
+        client_watch_host(&c->client, c->options.timeout_ms);
+    c->watches_host = true;
     c->options.timeout_ms = MAX(c->options.timeout_ms, patience_ms(c));
 }
 
@@ -272,12 +262,10 @@ int lease_client_open(struct lease_client *c, struct err *e)
     LIST_FOR_EACH (struct lease, l, &c->leases, link)
         l->is_registered = false;
     c->due_ms = c->heartbeat_ms = 0;
-    c->is_leaving = c->is_outage = false;
+    c->is_leaving = c->is_outage = c->watches_host = false;
     c->served_ms = 0;
     limit_timeout(c);
     int rc = client_open(&c->client, e);
-    if (rc == 0)
-        note_delay(c, c->client.hello_ms);
     c->has_chosen = rc != ERR_IO; /* If no server has responded, the choice was blind. */
     if (rc != ERR_IO)
         return rc;
@@ -294,7 +282,7 @@ static bool should_fail_over(const struct lease_round *r)
     const struct lease_client *c = r->parent;
     if (r->trouble.code != ERR_UNAVAILABLE)
         return true;
-    return !r->has_success && !c->is_outage && !may_catch_up(c) && client_server_count(&c->client) > 1;
+    return !r->has_success && !is_worth_waiting(c) && client_server_count(&c->client) > 1;
 }
 
 int lease_client_sync(struct lease_client *c, struct err *e)
@@ -348,6 +336,33 @@ static const char *served_holder(const struct lease_client *c)
     return NULL;
 }
 
+/* Sends HEARTBEAT and schedules the next. Returns 0 or an error of the client. */
+static int send_heartbeat(struct lease_client *c, const char *holder, struct err *e)
+{
+    uint64_t sent_ms = clock_mono_ms();
+    const char *argv[5] = {"HEARTBEAT", holder};
+    size_t argc = 2;
+    if (client_may_use(&c->client, FEATURE_LOAD))
+        argv[argc++] = "WITHLOAD";
+    if (c->machine[0] != '\0' && client_may_use(&c->client, FEATURE_MACHINE)) {
+        argv[argc++] = "MACHINE";
+        argv[argc++] = c->machine;
+    }
+    struct reply reply;
+    limit_timeout(c);
+    int rc = client_call(&c->client, argv, argc, &reply, e);
+    if (rc != 0)
+        return rc;
+    bool has_load = reply.n == 2;
+    int64_t interval_ms = has_load ? reply.items[0].number : reply.number;
+    if (has_load)
+        c->client.is_overloaded = reply.items[1].number != 0;
+    if (interval_ms > 0)
+        c->heartbeat_ms = sent_ms + (uint64_t)interval_ms;
+    reply_fini(&reply);
+    return 0;
+}
+
 int lease_client_tend(struct lease_client *c, struct err *e)
 {
     if (clock_mono_ms() >= c->probe_ms && probe_ports(c) && c->client.fd >= 0)
@@ -360,24 +375,14 @@ int lease_client_tend(struct lease_client *c, struct err *e)
     const char *holder = served_holder(c);
     if (holder == NULL)
         return 0;
-    struct reply reply;
-    uint64_t sent_ms = clock_mono_ms();
-    const char *const argv[] = {"HEARTBEAT", holder, "MACHINE", c->machine};
-    bool names_machine = c->machine[0] != '\0' && client_may_use(&c->client, FEATURE_MACHINE);
-    int rc = client_call(&c->client, argv, names_machine ? 4 : 2, &reply, e);
+    int rc = send_heartbeat(c, holder, e);
     if (rc != 0) {
         c->n_unanswered++;
         c->due_ms = 0;
-        return rc;
-    }
-    note_delay(c, sent_ms);
-    limit_timeout(c);
-    if (reply.number > 0)
-        c->heartbeat_ms = sent_ms + (uint64_t)reply.number;
-    if (c->due_ms > c->heartbeat_ms && c->due_ms != UINT64_MAX)
+    } else if (c->due_ms > c->heartbeat_ms && c->due_ms != UINT64_MAX) {
         c->due_ms -= (c->due_ms - c->heartbeat_ms) % HEARTBEAT_BATCH_MS;
-    reply_fini(&reply);
-    return 0;
+    }
+    return rc;
 }
 
 uint64_t lease_client_next_ms(const struct lease_client *c)
@@ -389,7 +394,7 @@ uint64_t lease_client_next_ms(const struct lease_client *c)
 void lease_client_back_off(struct lease_client *c)
 {
     uint64_t now_ms = clock_mono_ms();
-    bool is_staying = c->client.fd >= 0 && (c->is_outage || may_catch_up(c));
+    bool is_staying = c->client.fd >= 0 && is_worth_waiting(c);
     uint64_t delay_ms = is_staying ? OUTAGE_RETRY_MS : backoff_next_ms(&c->backoff);
     uint64_t retry_ms = now_ms + clock_earlier(delay_ms, c->renew_ms);
     bool awaits_renewal = c->client.fd >= 0 && c->due_ms > now_ms; /* Failed changes must not postpone it. */
@@ -405,7 +410,7 @@ int lease_client_sync_now(struct lease_client *c, struct err *e)
         int rc = c->client.fd < 0 ? lease_client_open(c, e) : 0;
         if (rc != 0)
             return rc;
-        c->both_behind_until_ms = 0;
+        c->client.is_overloaded = false;
         uint64_t timeout_at_ms = clock_mono_ms() + c->options.timeout_ms;
         c->due_ms = 0;
         rc = lease_client_sync(c, e);

@@ -28,7 +28,7 @@ struct lease_client;
 
 struct lease_callbacks {
     /* Starts each lease_client_sync. May add leases, change goals, and send requests of its own. Returns 0, or an error
-     * after which the next server is tried. */
+     * after which the next server is tried, unless it is ERR_UNAVAILABLE with a text of LEASE_OUTAGE. */
     int (*prepare)(struct lease_client *c, bool is_renewal, struct err *e);
     /* Appends REGISTER, with l->holder. */
     void (*encode_register)(struct lease_client *c, struct lease *l, struct buf *requests);
@@ -53,15 +53,13 @@ struct lease_client {
     uint64_t heartbeat_ms; /* clock_mono_ms of the next HEARTBEAT, or UINT64_MAX until the next sync */
     uint64_t probe_ms;     /* clock_mono_ms of the next probe of a port, or UINT64_MAX */
     uint64_t served_ms;    /* clock_mono_ms of the latest successful request on this connection, or 0 */
-    size_t behind_index;   /* the latest server that was behind */
-    /* clock_mono_ms until which that one counts as behind, and until which the one before it does */
-    uint64_t behind_until_ms, both_behind_until_ms;
     uint64_t renew_ms; /* the interval that the shortest lease needs; UINT64_MAX at first, and the user may lower it */
     uint32_t timeout_ms;  /* the basis of options.timeout_ms; the user may lower it */
     size_t n_unanswered;  /* servers that have failed to reply since the latest prompt renewal */
     size_t used_index;    /* the server of the latest successful renewal, or SIZE_MAX */
     bool has_chosen;      /* client_choose_server has run since then. */
     bool is_leaving;      /* The server is unavailable, and gets only heartbeats until the next attempt. */
+    bool watches_host;    /* client_watch_host has been called for this connection. */
     bool has_refusal;     /* The server has refused a request since the latest renewal began. */
     bool may_check_ports; /* The server of the latest round has FEATURE_PORT_CHECK. */
     bool is_outage;       /* It has replied with LEASE_OUTAGE since then. */

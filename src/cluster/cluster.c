@@ -203,6 +203,11 @@ void cluster_set_timing(struct cluster *c, const struct cluster_options *o)
 
 /* ── each event loop iteration ── */
 
+void cluster_set_backlog(struct cluster *c, bool has_backlog)
+{
+    c->ctx.has_backlog = has_backlog;
+}
+
 void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us)
 {
     context_begin(&c->ctx, boot_ms, wall_us);
@@ -271,7 +276,7 @@ bool cluster_receive(struct cluster *c, const struct proxy_request *q)
         struct node *sender = node_find(c->membership, q->from);
         if (sender != NULL && !node_is_self(sender)) {
             clock_receive(sender, q->value);
-            outage_receive(sender, q->status);
+            outage_receive(sender, q);
         }
         return accepts_ping(c, q->from);
     }

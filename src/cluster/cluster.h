@@ -86,6 +86,8 @@ struct store *cluster_store(struct cluster *c);
 /* Runs due work. Call it at the start of each event loop iteration, then poll the store before handling any request, to
  * learn whether the node may still acknowledge. `boot_ms` must include suspended time (clock_mono_ms). */
 void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us);
+/* Sets whether this node's pings say that it is behind with its clients (registry_has_backlog). */
+void cluster_set_backlog(struct cluster *c, bool has_backlog);
 /* Returns how far the `wall_us` of cluster_begin is ahead of the peers' clocks, or 0 if it agrees with them. */
 int64_t cluster_clock_skew_ms(const struct cluster *c);
 /* Returns the `boot_ms` time at which cluster_begin must next be called. */

@@ -24,6 +24,7 @@ struct cluster_context {
     uint64_t own_wall_ms;      /* This host's, which is skew_ms ahead. */
     int64_t skew_ms;
     uint64_t next_ms; /* When the next iteration is due. */
+    bool has_backlog; /* See cluster_set_backlog. */
 
     char etcd_error[ERR_TEXT_MAX]; /* Why etcd is failing, or "". */
     uint64_t full_ms;              /* When etcd last rejected a write for lack of space, or 0 if it has space. */

@@ -29,7 +29,7 @@
 #include "platform/sys/sd_notify.h"
 
 #define HOST_NAME_MAX_LEN 256
-#define OVERLOAD_ALERT_MS 30000     /* A power-on of a large site takes less. */
+#define OVERLOAD_ALERT_MS 30000     /* A shorter overload needs no remedy. */
 #define HEADROOM_BYTES    (1 << 20) /* more than a TLS handshake or a transaction of SQLite needs */
 #define HEADROOM_EVERY_MS 1000
 

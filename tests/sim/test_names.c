@@ -375,20 +375,30 @@ static void a_host_that_stays_dead_is_not_excused(struct trial *t)
     expect_same_time(t, "the removal", time_to_leave_after_power_on(t, true), usual_ms);
 }
 
-/* Host 4 keeps reconnecting, which shows that the backlog affects real clients. */
-static void a_lasting_overload_still_removes_a_silent_host(struct trial *t)
+/* Host 1 falls silent during a backlog, and one of the next `n_returning` hosts reconnects every 8 s. */
+static void expect_removal_during_backlog(struct trial *t, unsigned n_returning, uint32_t within_ms)
 {
-    add(t, FOUR_HOSTS, (struct backend_options){.service = "web", .is_unchecked = true});
+    add(t, HOSTS(1, 1 + n_returning), (struct backend_options){.service = "web", .is_unchecked = true});
     settle(t);
     begin_backlog(t);
     begin(t, PORT_BLOCKED, HOST(1));
-    for (uint32_t ms = 0; ms < 136 * SECOND; ms += 8 * SECOND) {
-        begin(t, PORT_BLOCKED, HOST(4));
+    for (unsigned k = 0; k * 8 * SECOND < within_ms; k++) {
+        begin(t, PORT_BLOCKED, HOST(2 + k % n_returning));
         wait_until(t, 3 * SECOND);
-        end(t, PORT_BLOCKED, HOST(4));
+        end(t, PORT_BLOCKED, HOST(2 + k % n_returning));
         wait_until(t, 5 * SECOND);
     }
     expect_absent_until(t, LONG_MS, "web", HOST(1));
+}
+
+static void a_lasting_overload_still_removes_a_silent_host(struct trial *t)
+{
+    expect_removal_during_backlog(t, 9, 136 * SECOND);
+}
+
+static void one_returning_client_does_not_prolong_a_flood(struct trial *t)
+{
+    expect_removal_during_backlog(t, 1, 40 * SECOND);
 }
 
 /* ── programs hang, drain and restart ── */
@@ -778,6 +788,7 @@ static const struct outcome {
     {NAMED(a_backlog_does_not_hide_a_dead_host), EVERYWHERE},
     {NAMED(a_host_that_stays_dead_is_not_excused), IN_CLUSTER},
     {NAMED(a_lasting_overload_still_removes_a_silent_host), EVERYWHERE},
+    {NAMED(one_returning_client_does_not_prolong_a_flood), EVERYWHERE},
     {NAMED(a_block_keeps_both_kinds_of_check), AT_AGENT},
     {NAMED(both_kinds_survive_a_quick_rolling_restart), AT_AGENT},
     {NAMED(failures_leave_during_such_a_block), AT_AGENT},

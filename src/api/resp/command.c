@@ -28,7 +28,7 @@
 static const struct command table[] = {
     {"RENEW", 3, 5, RIGHT_WRITE, COMMAND_URGENT, "<service> <id> [HOLDER name]",
      "renews a lease; returns its duration in seconds, or -NOLEASE if the instance is not registered", command_renew},
-    {"HEARTBEAT", 2, 4, RIGHT_ANY, COMMAND_URGENT, "<holder> [MACHINE number]",
+    {"HEARTBEAT", 2, 5, RIGHT_ANY, COMMAND_URGENT, "<holder> [WITHLOAD] [MACHINE number]",
      "shows that the host of a holder's instances is alive; returns the milliseconds until the next one",
      command_heartbeat},
     {"PEER", 5, 4 + REPORT_ARGC_MAX, RIGHT_NONE, COMMAND_HIDDEN | COMMAND_URGENT,
@@ -246,7 +246,10 @@ static void reply_denied(struct command_call *call, enum access_right right, con
 
 static enum command_outcome reply_starting(struct command_call *call)
 {
-    return command_fail(call, ERR_UNAVAILABLE, "this node is starting and has not loaded the registry yet");
+    const struct node_list *nodes = command_nodes_of(call);
+    bool is_outage = nodes != NULL && nodes->is_outage_shared; /* Lease clients then stay. */
+    return command_fail(call, ERR_UNAVAILABLE, "%sthis node is starting and has not loaded the registry yet",
+                        is_outage ? "OUTAGE " : "");
 }
 
 enum command_outcome command_fail_auth(struct command_call *call, const char *message)

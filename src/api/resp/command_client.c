@@ -8,6 +8,7 @@
 #include "api/resp/command_private.h"
 #include "api/resp/resp_backend.h"
 #include "api/resp/watch.h"
+#include "model/registry/backlog.h"
 
 /* Returns true if `user` is NULL or names the client's token. The user "default" matches any token, because Redis
  * clients send it if they have no user name. */
@@ -67,7 +68,7 @@ static bool set_name(struct command_call *call, const struct resp_arg *name)
     return true;
 }
 
-/* Writes the fields that Redis clients expect, the version of the rollcall protocol and the feature level. */
+/* Writes the fields that Redis clients expect, and then those of rollcall. */
 static void hello_reply(struct command_call *call)
 {
     struct resp_backend backend;
@@ -84,6 +85,7 @@ static void hello_reply(struct command_call *call)
     writer_close_array(w);
     writer_number(w, "rollcall_protocol", PROTOCOL_VERSION);
     writer_number(w, "feature_level", nodes_feature_level(command_nodes_of(call)));
+    writer_bool(w, "overloaded", registry_is_overloaded(call->server->registry, call->server->time->now_ms));
     writer_close_map(w);
 }
 

@@ -223,15 +223,18 @@ static size_t take_machine(const struct command_call *call, size_t n_fixed, uint
     return number_parse(call->argv[call->argc - 1].text, 0, UINT64_MAX, machine) ? call->argc - 2 : call->argc;
 }
 
-/* HEARTBEAT <holder> [MACHINE number]: replies with the milliseconds until the next one is due. It renews no lease. If
- * it ends the drain of a former machine, the reply is that of HOST OFF, whose 1 asks for the next one at once. */
+/* HEARTBEAT <holder> [WITHLOAD] [MACHINE number]: replies with the milliseconds until the next one is due, and with
+ * WITHLOAD also whether all nodes are overloaded. It renews no lease. If it ends the drain of a former machine, the
+ * reply is that of HOST OFF, whose 1 asks for the next one at once. */
 enum command_outcome command_heartbeat(struct command_call *call)
 {
     const struct command_server *s = call->server;
     const struct access_client *access = &call->client->access;
     uint64_t machine;
-    if (take_machine(call, 2, &machine) > 2)
-        return command_bad_arg(call, 2, "MACHINE and a number");
+    bool wants_load = call->argc > 2 && command_is(&call->argv[2], "WITHLOAD");
+    size_t n_fixed = wants_load ? 3 : 2;
+    if (take_machine(call, n_fixed, &machine) > n_fixed)
+        return command_bad_arg(call, n_fixed, "MACHINE and a number");
     const char *own = own_host(call, call->own_host);
     call->client->heartbeat_key = registry_client_key(s->registry, own, call->argv[1].text);
     struct host_client *client = registry_client(s->registry, call->client->heartbeat_key);
@@ -243,7 +246,11 @@ enum command_outcome command_heartbeat(struct command_call *call)
         return COMMAND_EVENT;
     }
     bool is_behind = registry_is_behind(s->registry, s->time->now_ms);
+    if (wants_load)
+        resp_array(&call->reply, 2);
     resp_int(&call->reply, suspicions_heartbeat(s->suspicions, client, is_behind, s->time->now_ms));
+    if (wants_load)
+        resp_bool(&call->reply, registry_is_overloaded(s->registry, s->time->now_ms));
     return COMMAND_REPLIED;
 }
 

@@ -51,8 +51,9 @@ struct proxy_request {
     uint8_t status;             /* the enum check_status of a health message */
     const char *from;           /* the node that sends a health message */
     union {
-        uint64_t serial;  /* identifies the confirmation that a probe or a verdict belongs to */
-        uint64_t finding; /* PEER_STATE: a finding_rule.number, or 0 if the status says all */
+        uint64_t serial;      /* identifies the confirmation that a probe or a verdict belongs to */
+        uint64_t finding;     /* PEER_STATE: a finding_rule.number, or 0 if the status says all */
+        uint64_t has_backlog; /* PEER_PING: 1 if the sender is behind with its clients */
     };
     struct stored_evidence evidence; /* PEER_STATE: may be absent */
     uint64_t value;                  /* see enum peer_kind */

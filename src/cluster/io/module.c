@@ -24,6 +24,7 @@
 #include "platform/config/digest.h"
 #include "platform/etcd/io/open.h"
 #include "nameserver/publish/publish.h"
+#include "model/registry/backlog.h"
 #include "model/registry/registry.h"
 #include "control/store/options.h"
 #include "platform/sys/random.h"
@@ -418,6 +419,7 @@ static void refuse_to_join(struct local_node *n)
  * that DNS serves, or shuts the server down if it cannot be a node. */
 static void begin_iteration(struct local_node *n)
 {
+    cluster_set_backlog(n->cluster, registry_has_backlog(n->late.registry, n->time->now_ms));
     cluster_begin(n->cluster, n->time->mono_ms, loop_time_host_us(n->time));
     main_loop_set_skew(n->deps.main_loop, cluster_clock_skew_ms(n->cluster));
     update_nodes(n);

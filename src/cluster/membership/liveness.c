@@ -161,6 +161,7 @@ void liveness_begin(struct membership *m, struct replica_progress replica)
     m->node_list.lacks_etcd = replica.lacks_etcd;
     m->node_list.is_isolated = replica.lacks_etcd && heartbeat_is_isolated(m);
     m->node_list.is_outage_shared = outage_update(m, replica);
+    m->node_list.have_peers_backlog = outage_have_peers_backlog(m);
     m->node_list.feeder = NULL;
     if (replica.feeder != NULL)
         m->node_list.feeder = &replica.feeder->info;

@@ -31,6 +31,7 @@ struct heartbeat {
     uint64_t reported_offline_until_ms; /* Expiry of the latest one that called the host offline. */
     uint64_t stated_ms;                 /* When a ping from the node last had a status. */
     enum check_status stated;           /* That status; see outage_own_status. */
+    bool has_backlog;                   /* That ping said so. */
     bool is_pending, needs_report;
     bool has_failed;         /* The latest ping got no reply. */
     bool is_offline_to_self; /* The host has ignored this node's connection attempts for longer than a pause lasts. */
@@ -178,8 +179,8 @@ bool leader_resign(struct membership *m, etcd_txn_done *done, void *arg);
 
 /* ── the wall clock ── */
 
-void clock_receive(struct node *from, uint64_t wall_ms);          /* Takes note of the time in a peer's ping. */
-void outage_receive(struct node *from, enum check_status status); /* The same for its status. */
+void clock_receive(struct node *from, uint64_t wall_ms);                  /* Takes note of the time in a peer's ping. */
+void outage_receive(struct node *from, const struct proxy_request *ping); /* The same for what it says of its sender. */
 /* Corrects the context's wall clock, after context_begin. Returns true if the correction has changed. */
 bool clock_begin(struct membership *m);
 

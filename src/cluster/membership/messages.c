@@ -21,6 +21,7 @@ void node_ping(const struct node *n, peer_done_fn *done, void *arg)
                                     .service = "",
                                     .id = "",
                                     .value = n->membership->ctx->own_wall_ms,
+                                    .has_backlog = n->membership->ctx->has_backlog,
                                     .status = outage_own_status(n->membership)};
     request(n, q, PING_MS, done, arg);
 }

@@ -1,9 +1,11 @@
-/* Decides whether the clients of a paused node could do better at another one ("Clients during an outage" in
- * docs/design/lease-protocol.md). Each ping states how well etcd has lately served its sender. */
+/* Decides whether the clients of a paused or busy node could do better at another one ("Clients during an outage" in
+ * docs/design/lease-protocol.md). Each ping states how well etcd has lately served its sender, and if it has a
+ * backlog. */
 #include "cluster/membership/private.h"
 
-#define STATEMENT_MS 2500 /* What a ping states counts for this long. */
-#define STEADY_MS    3000 /* The nodes resume at different times, and the first must not attract all clients. */
+#define STATEMENT_MS 2500  /* What a ping states counts for this long. */
+#define BACKLOG_MS   10000 /* A backlog counts for longer, because it delays the pings too. */
+#define STEADY_MS    3000  /* The nodes resume at different times, and the first must not attract all clients. */
 
 enum check_status outage_own_status(const struct membership *m)
 {
@@ -12,12 +14,13 @@ enum check_status outage_own_status(const struct membership *m)
     return m->ctx->now_ms < m->outage.warning_until_ms ? CHECK_WARNING : CHECK_PASSING;
 }
 
-void outage_receive(struct node *from, enum check_status status)
+void outage_receive(struct node *from, const struct proxy_request *ping)
 {
-    if (status == CHECK_NONE)
+    if (ping->status == CHECK_NONE)
         return;
     from->heartbeat.stated_ms = from->membership->ctx->now_ms;
-    from->heartbeat.stated = status;
+    from->heartbeat.stated = ping->status;
+    from->heartbeat.has_backlog = ping->has_backlog != 0;
 }
 
 /* A peer that misses pings but still sends its own is only busy. */
@@ -56,6 +59,18 @@ bool outage_update(struct membership *m, struct replica_progress replica)
         if (may_do_better(m, &n->heartbeat, n == replica.feeder))
             return false;
         has_witness |= has_statement(m, &n->heartbeat);
+    }
+    return has_witness;
+}
+
+bool outage_have_peers_backlog(const struct membership *m)
+{
+    bool has_witness = false;
+    LIST_FOR_EACH (const struct node, n, &m->nodes, link) {
+        const struct heartbeat *peer = &n->heartbeat;
+        if (!peer->has_backlog && has_statement(m, peer))
+            return false;
+        has_witness |= peer->has_backlog && m->ctx->now_ms < peer->stated_ms + BACKLOG_MS;
     }
     return has_witness;
 }

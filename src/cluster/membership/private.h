@@ -151,5 +151,7 @@ void node_ping(const struct node *n, peer_done_fn *done, void *arg); /* `n` must
 enum check_status outage_own_status(const struct membership *m);
 /* Follows this node's pauses. Returns true if that status is critical, and its peers seem to be no better off. */
 bool outage_update(struct membership *m, struct replica_progress replica);
+/* Returns true if a peer has lately reported a backlog, and none is known to be without one. */
+bool outage_have_peers_backlog(const struct membership *m);
 
 #endif

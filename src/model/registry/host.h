@@ -32,8 +32,9 @@ struct host_client {
     struct client_host *host;
     struct list in_host, unused;
     struct list instances;
-    uint64_t machine;   /* The hash of its machine ID, or 0 unless it has sent that to this node. */
-    bool was_undrained; /* This node has seen one of its instances without a drain. */
+    uint64_t machine;     /* The hash of its machine ID, or 0 unless it has sent that to this node. */
+    uint64_t returned_ms; /* See backlog_note_return. */
+    bool was_undrained;   /* This node has seen one of its instances without a drain. */
     /* Private to control/health/suspicion.c, which times its heartbeats. The record stays while this is set. */
     void *watch;
 };

@@ -81,12 +81,13 @@ struct node_list {
     bool (*report)(const struct node_list *list, const struct node_info *node, struct node_report *out);
     /* Rewrites this node's key. self->reads_consul changes once etcd has delivered it, as on the other nodes. */
     void (*set_reads_consul)(const struct node_list *list, bool reads_consul);
-    uint64_t version;      /* Increases when the address or a flag of a node changes. */
-    uint64_t revision;     /* The revision at which that last happened. */
-    bool is_one_host;      /* This node's address is 127.0.0.1 or ::1, so all nodes share its loopback interface. */
-    bool lacks_etcd;       /* This node has lost etcd. */
-    bool is_isolated;      /* It has also lost its peers. */
-    bool is_outage_shared; /* It is or has just been paused, and its peers seem no better off. */
+    uint64_t version;        /* Increases when the address or a flag of a node changes. */
+    uint64_t revision;       /* The revision at which that last happened. */
+    bool is_one_host;        /* This node's address is 127.0.0.1 or ::1, so all nodes share its loopback interface. */
+    bool lacks_etcd;         /* This node has lost etcd. */
+    bool is_isolated;        /* It has also lost its peers. */
+    bool is_outage_shared;   /* It is or has just been paused, and its peers seem no better off. */
+    bool have_peers_backlog; /* Its peers say that they are behind with their clients. */
     const struct node_info *feeder; /* The peer through which it still receives changes, or NULL. */
     uint32_t feature_level;         /* The lowest of all nodes. Until the initial load, a snapshot's or the oldest. */
 };

@@ -37,6 +37,8 @@ enum feature {
     FEATURE_OWN_LISTING = FEATURE_LEVEL_2_1,
     /* The meaning of CHECK_OF_PORT, which in 2.0 would displace a service's default check. */
     FEATURE_PORT_CHECK = FEATURE_LEVEL_2_1,
+    /* WITHLOAD in HEARTBEAT. */
+    FEATURE_LOAD = FEATURE_LEVEL_2_1,
 };
 
 #endif

@@ -1,7 +1,10 @@
 """A dead host leaves DNS long before its client counts as silent, and nothing else does. The benchmark `failover` has
 the exact times, and tests/sim/test_names.c the rules."""
 
+import contextlib
+import re
 import signal
+import time
 
 import pytest
 
@@ -10,10 +13,12 @@ from certificates import write_secret
 from cluster_failures import add_rule
 from etcd_server import Etcd
 from listing import listed, pairs
+from resp_client import RespClient
 from waiting import stays, wait_until
 
 PORT = 7400
 STALL_S = 4
+BACKLOG_S = 1.3
 
 
 class MultiServerSite(AgentSite):
@@ -29,9 +34,9 @@ class MultiServerSite(AgentSite):
                                                  options={"registry.insecure": "yes", **options}))
 
     def start_cluster(self):
-        etcd = self.enter_context(Etcd(hosts=[self.network[5]]))
+        self.etcd = self.enter_context(Etcd(hosts=[self.network[5]]))
         for number in range(3):
-            self.start_node(number, **{"store.type": "etcd", "etcd.endpoints": etcd.endpoints,
+            self.start_node(number, **{"store.type": "etcd", "etcd.endpoints": self.etcd.endpoints,
                                        "etcd.node": f"node{number}"})
 
     def add(self, number, client, nodes):
@@ -56,6 +61,25 @@ class MultiServerSite(AgentSite):
         """Also leaves time for the first heartbeats and probes."""
         wait_until(self.serves)
         stays(self.serves, 1)
+
+    def cause_backlog(self, numbers):
+        """At each of these nodes, a returning lease client waits for etcd."""
+        with self.network[5], contextlib.ExitStack() as stack:
+            clients = [stack.enter_context(RespClient((self.network[number].address, PORT))) for number in numbers]
+            requests = [("REGISTER", "other", "10.0.0.1", 0, "ID", number, "HOLDER", "h") for number in numbers]
+            for client, request in zip(clients, requests):
+                client.call(*request)
+            self.etcd.members[0].pause()
+            for client, request in zip(clients, requests):
+                client.send(*request, "WEIGHT", 2)
+            time.sleep(BACKLOG_S)
+            self.etcd.members[0].resume()
+            for client in clients:
+                client.read()
+
+    def is_overloaded(self, node):
+        with self.network[5]:
+            return pairs(node.call("HELLO"))["overloaded"]
 
     def findings(self, node):
         with self.network[5]:
@@ -113,32 +137,19 @@ def test_a_dead_host_is_suspected_and_a_stalled_process_is_not(site):
 
 
 @pytest.mark.extended
-def test_an_agent_waits_for_slow_servers_but_not_for_a_dead_host(site):
-    site.start_node(0)
-    site.start_node(1)
-    agent = site.add(2, "agent", site.servers)
-    number = wait_until(lambda: [n for n in (0, 1) if site.serves(nodes=[site.servers[n]])])[0]
-    other, number = site.servers[number], 1 - number
+def test_an_agent_waits_for_overloaded_servers_but_not_for_a_dead_host(site):
+    site.start_cluster()
+    agent = site.add(3, "agent", site.servers)
+    site.settle()
+    number = [site.network[n].address for n in range(3)].index(re.search(r"connected server=(\S+)", agent.log())[1])
     chosen = site.servers[number]
-
-    def stall(node, seconds):
-        """The agent does not move meanwhile."""
-        n_failures = agent.log().count("server_failed")
-        node.signal(signal.SIGSTOP)
-        stays(lambda: agent.log().count("server_failed") == n_failures, seconds)
-
-    def slow_down(node, seconds):
-        stall(node, seconds)
-        node.signal(signal.SIGCONT)
-        stays(lambda: site.serves(nodes=[node]), 1)
-
-    slow_down(other, 1.5)
-    other.signal(signal.SIGSTOP)  # One slow server is no reason to stay.
-    wait_until(lambda: site.serves(nodes=[chosen]))
-    other.signal(signal.SIGCONT)
-    slow_down(chosen, 1.5)
-    slow_down(chosen, STALL_S)
-    stall(chosen, 3)  # Its kernel has acknowledged the request.
+    site.cause_backlog([number, (number + 1) % 3])
+    stays(lambda: not site.is_overloaded(chosen), 1)  # The third node could take its clients.
+    site.cause_backlog([0, 1, 2])
+    wait_until(lambda: site.is_overloaded(chosen))
+    stays(site.serves, 2.5)  # The next heartbeat tells the agent.
+    chosen.signal(signal.SIGSTOP)
+    stays(lambda: "server_failed" not in agent.log(), STALL_S)
     site.network.cut(number)
     agent.wait_log("request timed out")  # That is ETIMEDOUT: the kernel gave up before the agent would have.
     chosen.signal(signal.SIGCONT)

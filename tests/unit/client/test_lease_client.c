@@ -20,12 +20,13 @@ static struct {
     struct lease leases[600];
     size_t n_leases, n_reports, n_outcomes;
     int prepare_rc;
+    const char *prepare_error;
     struct err e;
 } f;
 
 static int prepare(struct lease_client *c, bool is_renewal, struct err *e)
 {
-    return f.prepare_rc;
+    return f.prepare_rc != 0 ? err_set(e, f.prepare_rc, "%s", f.prepare_error) : 0;
 }
 
 static void encode_register(struct lease_client *c, struct lease *l, struct buf *requests)
@@ -387,43 +388,34 @@ static void server_is_kept_only_while_it_reports_an_outage(void **state)
     assert_false(is_connected());
 }
 
-/* Registers a lease at the server b and then at a, whose replies take these times. Like the agent, the client renews
- * it every 2.5 s. */
-static void register_at_busy_servers(uint32_t b_ms, uint32_t a_ms)
+/* Like the agent, the client renews every 2.5 s. */
+static void register_at_overloaded_server(void)
 {
-    f.client.options.server = "b,a";
     f.client.renew_ms = 2500;
-    net_b->round_trip_us = 0;
-    net_a->round_trip_us = 50000;
-    net_b->reply_ms = b_ms;
-    net_a->reply_ms = a_ms;
-    register_lease();
-    client_failover(&f.client.client);
+    net_reply("a: HELLO", "%3\r\n+rollcall_protocol\r\n:1\r\n+feature_level\r\n:4\r\n+overloaded\r\n#t");
+    net_reply("a: HEARTBEAT h WITHLOAD", "*2\r\n:0\r\n#t");
+    net_a->reply_ms = 2000;
+    add_lease();
+    assert_int_equal(lease_client_open(&f.client, &f.e), 0);
+    net_a->reply_ms = 4000;
     assert_sends(step(), "a: REGISTER web 1; ");
-    assert_int_equal(step(), 0);
-    net_a->reply_ms = net_b->reply_ms = 0;
+    net_a->reply_ms = 0;
 }
 
-static void servers_that_are_behind_get_ten_seconds_for_two_minutes(void **state)
+static void overloaded_server_gets_ten_seconds_until_it_has_caught_up(void **state)
 {
-    register_at_busy_servers(500, 500);
+    register_at_overloaded_server();
     net_a->reply_ms = 9000;
     assert_sends(step_when_due(), "a: RENEW web 1 HOLDER h; ");
     net_a->reply_ms = 0;
-    fake_now_ms += 120000;
+    net_reply("a: HEARTBEAT", "*2\r\n:0\r\n#f");
     assert_int_equal(patience_ms(), 2500);
 }
 
-static void one_slow_server_earns_no_patience(void **state)
+static void overloaded_server_may_be_unavailable_for_ten_seconds(void **state)
 {
-    register_at_busy_servers(0, 500);
-    assert_int_equal(patience_ms(), 2500);
-}
-
-static void server_that_is_behind_may_be_unavailable_for_ten_seconds(void **state)
-{
-    register_at_busy_servers(500, 500);
-    uint64_t served_ms = fake_now_ms - 500; /* A slow heartbeat has followed the registration. */
+    register_at_overloaded_server();
+    uint64_t served_ms = fake_now_ms;
     net_reply("a: RENEW", "-UNAVAILABLE stalled");
     net_reply("a: REGISTER", "-UNAVAILABLE stalled");
     while (step_when_due() != 0) {
@@ -447,8 +439,14 @@ static void failed_preparation_sends_nothing_and_selects_the_next_server(void **
 {
     register_lease()->goal = LEASE_REMOVED;
     add_lease();
-    f.prepare_rc = ERR_FORMAT;
-    assert_int_equal(step(), ERR_FORMAT);
+    f.prepare_rc = ERR_UNAVAILABLE;
+    f.prepare_error = LEASE_OUTAGE "starting";
+    assert_int_equal(step(), ERR_UNAVAILABLE);
+    lease_client_back_off(&f.client);
+    assert_int_equal(step_when_due(), ERR_UNAVAILABLE);
+    assert_log(&net.attempts, ""); /* All nodes are starting. */
+    f.prepare_error = "UNAVAILABLE starting";
+    assert_int_equal(step_when_due(), ERR_UNAVAILABLE);
     assert_log(&net.requests, "");
     assert_int_equal(f.client.client.server_index, 1);
 }
@@ -550,9 +548,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(server_is_kept_only_while_it_reports_an_outage, set_up, tear_down),
         cmocka_unit_test_setup_teardown(unavailable_server_is_kept_if_it_handles_something_or_is_alone, set_up,
                                         tear_down),
-        cmocka_unit_test_setup_teardown(servers_that_are_behind_get_ten_seconds_for_two_minutes, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(one_slow_server_earns_no_patience, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(server_that_is_behind_may_be_unavailable_for_ten_seconds, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(overloaded_server_gets_ten_seconds_until_it_has_caught_up, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(overloaded_server_may_be_unavailable_for_ten_seconds, set_up, tear_down),
         cmocka_unit_test_setup_teardown(lost_connection_is_reported_before_other_trouble, set_up, tear_down),
         cmocka_unit_test_setup_teardown(failed_preparation_sends_nothing_and_selects_the_next_server, set_up,
                                         tear_down),

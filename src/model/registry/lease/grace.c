@@ -4,9 +4,10 @@
 #include "model/registry/entry.h"
 #include "model/registry/private.h"
 
-#define BACKLOG_MS    1000 /* A shorter wait is normal. A client gives up on a node after 2.5 s. */
-#define MOVE_GAP_MS   500  /* Ends a stream of changes of owner. */
-#define RETURN_GAP_MS 3000 /* Waiting clients get in more often than this. */
+#define BACKLOG_MS    1000  /* A shorter wait is normal. A client gives up on a node after 2.5 s. */
+#define MOVE_GAP_MS   500   /* Ends a stream of changes of owner. */
+#define RETURN_GAP_MS 3000  /* Waiting clients get in more often than this. */
+#define REPEAT_MS     60000 /* A client that returns again within this time proves nothing new. */
 #define BEHIND_MIN_MS 5000
 #define BEHIND_MAX_MS 60000
 #define GRACE_MAX_MS  15000
@@ -42,7 +43,9 @@ static void note_wait(struct backlog *b, uint64_t since_ms, bool is_proven, uint
 
 void registry_note_busy_loop(struct registry *r, uint64_t since_ms, uint64_t now_ms)
 {
-    note_wait(&r->backlog, since_ms, is_within(RETURN_GAP_MS, r->backlog.returned_ms, now_ms), now_ms);
+    bool is_loading = r->options.is_shared && r->resumed_ms == 0; /* Its clients cannot get in yet. */
+    bool is_proven = is_loading || is_within(RETURN_GAP_MS, r->backlog.returned_ms, now_ms);
+    note_wait(&r->backlog, since_ms, is_proven, now_ms);
 }
 
 void backlog_note_write(struct backlog *b, uint64_t since_ms, uint64_t now_ms)
@@ -58,9 +61,11 @@ void backlog_note_move(struct backlog *b, uint64_t now_ms)
     note_wait(b, b->first_move_ms, true, now_ms);
 }
 
-void backlog_note_return(struct backlog *b, uint64_t now_ms)
+void backlog_note_return(struct backlog *b, struct host_client *client, uint64_t now_ms)
 {
-    b->returned_ms = now_ms;
+    if (client == NULL || is_within(REPEAT_MS, client->returned_ms, now_ms))
+        return;
+    b->returned_ms = client->returned_ms = now_ms;
 }
 
 uint64_t instance_excused_ms(const struct instance *i)
@@ -71,11 +76,21 @@ uint64_t instance_excused_ms(const struct instance *i)
     return const_service_entry_of(i->service)->registry->backlog.excused_ms;
 }
 
+bool registry_has_backlog(const struct registry *r, uint64_t now_ms)
+{
+    return is_within(BEHIND_MIN_MS, r->backlog.latest_ms, now_ms);
+}
+
 bool registry_is_behind(const struct registry *r, uint64_t now_ms)
 {
     const struct backlog *b = &r->backlog;
     uint64_t recovery_ms = BEHIND_MIN_MS + 2 * (b->latest_ms - b->first_ms);
     return is_within(MIN(recovery_ms, BEHIND_MAX_MS), b->latest_ms, now_ms);
+}
+
+bool registry_is_overloaded(const struct registry *r, uint64_t now_ms)
+{
+    return registry_is_behind(r, now_ms) && (r->nodes == NULL || r->nodes->have_peers_backlog);
 }
 
 uint64_t registry_overload_ms(const struct registry *r, uint64_t now_ms)

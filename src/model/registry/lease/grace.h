@@ -3,6 +3,7 @@
 #define MODEL_REGISTRY_LEASE_GRACE_H
 
 #include "model/registry/backlog.h"
+#include "model/registry/host.h"
 
 /* Times on the lease clock. Each is 0 until it has happened. */
 struct backlog {
@@ -17,8 +18,9 @@ struct backlog {
 void backlog_note_write(struct backlog *b, uint64_t since_ms, uint64_t now_ms);
 /* Notes that another node has taken an instance. While that goes on, clients may be waiting at any node. */
 void backlog_note_move(struct backlog *b, uint64_t now_ms);
-/* Notes that a lease client has registered an existing instance, as it does on a new connection. */
-void backlog_note_return(struct backlog *b, uint64_t now_ms);
+/* Notes that a lease client has registered an existing instance, as it does on a new connection. One that keeps doing
+ * so counts once a minute. Accepts NULL. */
+void backlog_note_return(struct backlog *b, struct host_client *client, uint64_t now_ms);
 
 /* Returns when `percent` of `grace_ms` will have passed since the last pause or backlog. Backlogs may be frequent, so
  * their grace is at most 15 s. */

@@ -50,7 +50,7 @@ void op_submit(struct registry *r, struct op *op, uint64_t now_ms, struct effect
     struct entry *e = op->entry;
     op->since_ms = now_ms;
     if (is_return(op))
-        backlog_note_return(&r->backlog, now_ms);
+        backlog_note_return(&r->backlog, instance_client(&e->pub), now_ms);
     if (e->pending != NULL) {
         list_push(&e->pending->waiting, &op->link);
         e->pending->n_waiting++;
