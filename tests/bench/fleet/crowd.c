@@ -61,6 +61,12 @@ int setsockopt(int fd, int level, int name, const void *value, socklen_t len)
     return (int)syscall(SYS_setsockopt, fd, level, name, value, len);
 }
 
+/* The client ignores SIGPIPE around each transfer. The kernel then visits every thread, which took most of a core. */
+sighandler_t signal(int number, sighandler_t handler)
+{
+    return SIG_IGN;
+}
+
 /* ── one host ── */
 
 static void on_status(const char *service, const struct instance_spec *spec, size_t check,
@@ -184,7 +190,7 @@ int main(void)
 {
     static int power_fds[HOSTS_MAX];
     char command[4 * PATH_MAX];
-    signal(SIGPIPE, SIG_IGN);
+    sigaction(SIGPIPE, &(struct sigaction){.sa_handler = SIG_IGN}, NULL);
     while (fgets(command, sizeof(command), stdin) != NULL) {
         char *rest;
         command[strcspn(command, "\n")] = '\0';
