@@ -15,6 +15,7 @@
 #include "base/must.h"
 #include "base/text/ascii.h"
 #include "cluster/store/feed.h"
+#include "model/registry/backlog.h"
 #include "model/registry/setting/setting.h"
 #include "tests/lib/c/heap.h"
 #include "tests/sim/lone_module.h"
@@ -44,6 +45,8 @@ static struct {
     const char *paths[WORDS_MAX];
     size_t n;
 } renewing;
+
+static uint64_t busy_since_ms; /* See the command "busy". 0 if the node is not. */
 
 #define RESULT(...) trace(&node.trace, TOPIC_RESULT, __VA_ARGS__)
 
@@ -188,9 +191,11 @@ static void run_renewing(void)
         renewing.paths[renewing.n] = words[renewing.n + 1];
 }
 
-static void send_renewals(void)
+static void run_full_second(void)
 {
     lone_node_begin(&node);
+    if (busy_since_ms != 0)
+        registry_note_busy_loop(node.registry, busy_since_ms, node.time.now_ms);
     for (size_t i = 0; i < renewing.n; i++) {
         const struct names names = split_path(renewing.paths[i]);
         const struct event renewal = {.type = EVENT_RENEW, .service = names.service, .id = names.id};
@@ -203,11 +208,17 @@ static void run_at(void)
 {
     uint64_t until_ms = parse_ms(words[1]);
     must(until_ms >= node.trace.now_ms);
-    for (uint64_t second = node.trace.now_ms / 1000 + 1; renewing.n > 0 && second * 1000 <= until_ms; second++) {
+    bool has_work = renewing.n > 0 || busy_since_ms != 0;
+    for (uint64_t second = node.trace.now_ms / 1000 + 1; has_work && second * 1000 <= until_ms; second++) {
         lone_node_run(&node, second * 1000);
-        send_renewals();
+        run_full_second();
     }
     lone_node_run(&node, until_ms);
+}
+
+static void run_busy(void)
+{
+    busy_since_ms = is_word(1, "on") ? node.time.now_ms : 0;
 }
 
 static void run_clock(void)
@@ -592,6 +603,8 @@ static struct instance_spec *create_spec(const char *id)
                                   .port = "80",
                                   .node = bound,
                                   .bound = bound != NULL ? ATTRIBUTE_FLAG_SET : NULL,
+                                  .lease_ms = number_option("lease_ms", 0),
+                                  .renew_timeout = option("renew_timeout", NULL),
                                   .meta = meta,
                                   .n_meta = n_meta};
     struct instance_spec *spec;
@@ -924,6 +937,7 @@ static const struct script_command {
     {"poll", run_poll, true},          /* poll on | off: whether the store's updates are taken */
     {"clock", run_clock, false},       /* clock SECONDS: by how much the host's wall clock is ahead from now on */
     {"renewing", run_renewing, false}, /* renewing [PATH...]: the clients that renew here at every full second */
+    {"busy", run_busy, false},         /* busy on | off: whether the event loop keeps clients waiting */
     {"leave", run_leave, true},
     {"resign", run_resign, true},
     {"reclaim", run_reclaim, false},
@@ -964,9 +978,9 @@ static const struct script_command {
     {"preload-setting", run_preload_setting, true},
     {"preload-nodes", run_preload_nodes, true}, /* preload-nodes "NAME ADDRESS TOKEN..." */
     {"records", run_records, false},            /* records PATH...: those of them that exist, with their owners */
-    {"preload", run_preload, true},             /* preload PATH STATE [without-spec] [revision=] */
-    {"kv-put", run_kv_put, true},               /* kv-put KEY [VALUE] [n=] */
-    {"kv-load", run_kv_load, false},            /* kv-load [stop=KEY] */
+    {"preload", run_preload, true},  /* preload PATH STATE [without-spec] [revision=] [lease_ms= renew_timeout=] */
+    {"kv-put", run_kv_put, true},    /* kv-put KEY [VALUE] [n=] */
+    {"kv-load", run_kv_load, false}, /* kv-load [stop=KEY] */
 
     {"peer", run_peer, false},    /* peer NODE|* replies | refuses | hangs | offline | ERROR */
     {"result", run_result, true}, /* result PATTERN STATUS [OUTPUT]: ends the running probes */
@@ -1032,7 +1046,7 @@ static const char *play(const char *path, char *text)
     static char output[LONE_OUTPUT_MAX];
     long n_blocks = heap_live();
     lone_node_init(&node);
-    renewing.n = 0;
+    renewing.n = busy_since_ms = 0;
     transcript_play(text, &node.trace.out, run_command, NULL);
     lone_node_fini(&node);
     arena_fini(&scratch);
