@@ -10,6 +10,8 @@
 
 #define MS_PER_HOUR     3600000
 #define BUDGET_PER_HOUR ((uint64_t)BUDGET_COST_PER_S * 3600)
+/* Dividing the budget visits every token. Among many, a single change has little effect on the others. */
+#define TOKENS_PER_CHANGE 64
 
 void budget_init(struct probe_budget *b)
 {
@@ -77,7 +79,7 @@ void budget_charge(struct budget_account *a, enum budget_class class, unsigned o
     a->cost[class] += new_cost;
     a->demand.amount = a->cost[BUDGET_ADAPTIVE] * MS_PER_HOUR / CHECK_ADAPTIVE_INTERVAL_MS +
                        a->cost[BUDGET_DEFAULT] * MS_PER_HOUR / CHECK_DEFAULT_INTERVAL_MS;
-    a->budget->is_stale = true;
+    a->budget->n_changes++;
 }
 
 /* Returns the shortest interval at which the account's checks cost at most `per_hour`. */
@@ -91,12 +93,12 @@ static uint32_t interval_within(const struct budget_account *a, uint64_t per_hou
     return (uint32_t)(a->cost[BUDGET_ADAPTIVE] * MS_PER_HOUR / left_per_hour);
 }
 
-/* Divides the budget among the tokens again, if a cost has changed. */
+/* Divides the budget among the tokens again, if enough costs have changed. */
 static void refresh(struct probe_budget *b)
 {
-    if (!b->is_stale)
+    if (b->n_changes <= b->by_token.len / TOKENS_PER_CHANGE)
         return;
-    b->is_stale = false;
+    b->n_changes = 0;
     b->level = fair_level(&b->accounts, BUDGET_PER_HOUR);
     b->longest_ms = 0;
     LIST_FOR_EACH (const struct budget_account, a, &b->accounts, demand.link)

@@ -30,7 +30,7 @@ struct probe_budget {
     struct map by_token; /* the same */
     uint64_t level;      /* the most that a token may use, in cost per hour */
     uint32_t longest_ms; /* the greatest budget_min_interval_ms of any token */
-    bool is_stale;       /* A cost has changed since those two were computed. */
+    size_t n_changes;    /* of costs, since those two were computed */
     uint64_t n_checks;
 };
 
