@@ -6,7 +6,6 @@ import os
 import time
 
 import machine
-import processes
 import servers
 
 from .observer import PATIENCE_S, Observer
@@ -110,18 +109,16 @@ class Trial:
     def busiest_server(self):
         return max(self.site.servers, key=lambda server: len(self.site.hosts_of(server)))
 
-    def pin_servers(self, cores):
-        for server in self.site.servers:
-            for process in (server.process, server.member.process):
-                processes.map_threads(process.pid, lambda thread: os.sched_setaffinity(thread, cores))
-
     @contextlib.contextmanager
     def scarce_cpu(self):
         """The three servers, including their etcd members, share one core."""
-        self.pin_servers({machine.SERVER_CORE})
+        usual_cores = os.sched_getaffinity(self.site.servers[0].process.pid)
+        for server in self.site.servers:
+            server.pin({machine.SERVER_CORE})
         with self.site.throttled():
             yield
-        self.pin_servers(os.sched_getaffinity(0))
+        for server in self.site.servers:
+            server.pin(usual_cores)
 
     def stop_etcd(self, seconds):
         for member in self.site.etcd.members:

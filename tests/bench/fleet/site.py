@@ -20,6 +20,7 @@ import urllib.request
 from pathlib import Path
 
 import machine
+import processes
 from certificates import ClusterCredentials, write_secret
 from etcd_server import Etcd
 from hosts import Hosts
@@ -67,6 +68,12 @@ class FleetServer:
         options = [f"--option={key}={value}" for key, value in self.options.items()]
         with self.network, open(self.log, "ab") as log:
             self.process = machine.start([self.site.programs / "rollcalld", "-c", config, *options], stderr=log)
+        if self.site.crowds:  # On their core, it would wait behind thousands of threads.
+            self.pin({machine.SERVER_CORE})
+
+    def pin(self, cores):
+        for process in (self.process, self.member.process):
+            processes.map_threads(process.pid, lambda thread: os.sched_setaffinity(thread, cores))
 
     def power_off(self):
         self.site.network.cut(self.network.number)
