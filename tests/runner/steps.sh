@@ -9,7 +9,7 @@
 
 umask 022 # Some tests run the programs as another user.
 jobs=$(nproc)
-passed=0 failed=0
+passed=0 failed=0 skipped=0
 declare -A job_of # the background job that runs each step
 export ROLLCALL_SEED=${ROLLCALL_SEED:-$((RANDOM << 15 | RANDOM))}
 export ROLLCALL_TEST_TOOLS=${ROLLCALL_TEST_TOOLS:-$work/tools}
@@ -74,6 +74,11 @@ excerpt() {
     if [ -n "$from" ]; then tail -n "+$from" "$1" | head -n "$2"; else tail -n "$2" "$1"; fi | cut -c1-300 | sed 's/^/    | /'
 }
 
+# totals PASSED FAILED SKIPPED: prints "N passed, N failed", with ", N skipped" if there are any.
+totals() {
+    if [ "$3" -gt 0 ]; then echo "$1 passed, $2 failed, $3 skipped"; else echo "$1 passed, $2 failed"; fi
+}
+
 # report NAME: waits for a step, then prints its totals and failures. Returns 0 if the step passed.
 report() {
     shown=$SECONDS
@@ -88,12 +93,10 @@ report() {
     total="1 passed, 0 failed"
     [ "$status" -eq 0 ] || total="0 passed, 1 failed"
     [ ! -s "$logs/$1.count" ] || total=$(tail -n 1 "$logs/$1.count")
-    p=${total%% *}
-    f=${total#*, }
-    f=${f%% *}
+    read -r p _ f _ s _ <<<"$total"
     [ "$status" -eq 0 ] || [ "$f" -gt 0 ] || f=1
-    passed=$((passed + p)) failed=$((failed + f))
-    printf '%-13s %4d s %5d s CPU   %s\n' "$1" "$seconds" "$cpu_seconds" "$p passed, $f failed"
+    passed=$((passed + p)) failed=$((failed + f)) skipped=$((skipped + ${s:-0}))
+    printf '%-13s %4d s %5d s CPU   %s\n' "$1" "$seconds" "$cpu_seconds" "$(totals "$p" "$f" "${s:-0}")"
     [ ! -s "$logs/$1.count" ] || sed '$d; s/^/              /' "$logs/$1.count"
     [ "$f" -gt 0 ] || return 0
     excerpt "$logs/$1.log" 60

@@ -67,13 +67,27 @@ def test_skip_fails_only_if_tests_are_required(tmp_path, source, required, statu
     assert run_with_retry(tmp_path, source, required=required) == status
 
 
-@pytest.mark.parametrize("required, total", [("", "3 passed, 0 failed"), ("1", "3 passed, 2 failed")])
+@pytest.mark.parametrize("required, total", [("", "4 passed, 0 failed, 7 skipped"), ("1", "4 passed, 7 failed")])
 def test_count_lists_skips(tmp_path, required, total):
     for name, result, log in [("a", "SKIP", "no etcd\nSKIP a (exit status: 77)\n"),
                               ("b", "PASS", "[ RUN      ] ipv6\n[  SKIPPED ] ipv6\n[  PASSED  ] 3 test(s).\n"
-                                            "[  SKIPPED ] 1 test(s), listed below:\n[  SKIPPED ] ipv6\n")]:
+                                            "[  SKIPPED ] 1 test(s), listed below:\n[  SKIPPED ] ipv6\n"),
+                              ("c", "PASS", "SKIPPED [5] test_x.py:1: needs root\n1 passed, 5 skipped in 0.1s\n")]:
         (tmp_path / f"{name}.trs").write_text(f":test-result: {result}\n")
         (tmp_path / f"{name}.log").write_text(log)
     output = subprocess.check_output(["sh", SUMMARIZE, tmp_path], text=True,
                                      env={**os.environ, "ROLLCALL_TESTS_REQUIRED": required})
-    assert output.splitlines() == ["skipped: a: no etcd", "skipped: b: ipv6", total]
+    assert output.splitlines() == ["skipped: a: no etcd", "skipped: b: ipv6", "skipped: c (5): needs root", total]
+
+
+@pytest.mark.parametrize("count, total", [("3 passed, 0 failed, 7 skipped", "7 passed, 0 failed, 14 skipped"),
+                                          ("3 passed, 0 failed", "7 passed, 0 failed")])
+def test_last_line_of_contrib_test_adds_up_the_steps(tmp_path, count, total):
+    path = RETRY_ONCE.parents[2] / "contrib/test"
+    script = path.read_text()
+    steps = f'step_a() {{ echo "{count}" >"$count"; }}; step_b() {{ :; }}; progress_seconds=60; step a; step a; step b'
+    schedule = 'if [ -n "$all" ]; then run_all; else run_core; fi'
+    assert schedule in script
+    output = subprocess.check_output(["bash", "-c", script.replace(schedule, steps), path],
+                                     text=True, env={**os.environ, "TMPDIR": str(tmp_path), "TESTS_RETRIED": ""})
+    assert output.splitlines()[-1] == total
