@@ -194,6 +194,7 @@ static struct service_file_options options_for(const struct directory *d, const 
                                          .limits = &spec_default_limits,
                                          .address = SOURCE_HOST_ADDRESS,
                                          .host_name = d->options.host_name,
+                                         .is_in_directory = true,
                                          .states_ids = true,
                                          .allows_commands = true,
                                          .keeps_parts = true};

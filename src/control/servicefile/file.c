@@ -715,6 +715,13 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
     const char *extension = strrchr(o->label, '.');
     if (cstr_equal(extension, ".hcl") && !o->is_restore)
         return report_hcl(o, warnings, e);
+    if (o->is_in_directory && !cstr_equal(extension, ".json")) {
+        if (warnings != NULL)
+            buf_printf(warnings,
+                       "%.64s: this file registers nothing; write it in JSON, with a name that ends in .json\n",
+                       o->label);
+        return 0;
+    }
     const char *instances = o->is_restore ? backup_find_instances(text, len) : NULL;
     int rc = instances != NULL ? read_backup(&r, instances, len) : read_document(&r, len);
     if (rc == 0)

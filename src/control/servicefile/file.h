@@ -50,6 +50,7 @@ struct service_file_options {
     /* If false, instances are permanent and checks never remove them; `lease` and `remove` only cause warnings. */
     bool allows_leases;
     bool rejects_hcl;         /* If false, a label that ends in .hcl only causes a warning, and the file is empty. */
+    bool is_in_directory;     /* Likewise, any other label that does not end in .json causes a warning. */
     bool allows_overrides;    /* If false, the overrides of a backup only cause a warning. */
     bool allows_commands;     /* If false, a check with "args" is an error. */
     bool states_ids;          /* An "id" also becomes STATED_ID, because the caller will change the ID. */

@@ -315,7 +315,9 @@ def test_dry_run_fails_until_an_hcl_file_is_converted(server, tmp_path, files):
     done = dry_run(s, tmp_path, "--services", files)
     assert done.returncode == 1 and "web.hcl: HCL is not supported" in done.stderr
     put(files, "web.json", WEB)
-    assert dry_run(s, tmp_path, "--services", files).returncode == 0
+    (files / "b.yaml").write_text("service: {name: b}")
+    done = dry_run(s, tmp_path, "--services", files)
+    assert done.returncode == 0 and done.stderr.count("b.yaml: this file registers nothing") == 1
 
 
 def test_dry_run_names_the_user_of_each_file_with_a_script(server, tmp_path, files):

@@ -94,6 +94,7 @@ static struct service_file_options options_for(const struct services *v, const c
         .address = v->address,
         .host_name = v->deps.host_name,
         .author = AUTHOR_ADMIN,
+        .is_in_directory = true,
         .allows_commands = true,
         .keeps_parts = true,
     };
@@ -123,9 +124,10 @@ static void load_file(struct services *v, const struct services_file *f)
         return;
     if (parse(v, name, f->text, f->len, &content, &warnings, &e) == 0) {
         bool is_new = static_set_put(v->set, name, hash, &content);
-        if (is_new)
+        bool is_skipped = f->len == 0; /* It has another format, and the parser has warned of that. */
+        if (is_new && !is_skipped)
             log_file("loaded", name, static_set_n_defined(v->set, name));
-        else if (!is_unchanged)
+        else if (!is_new && !is_unchanged)
             log_file("changed", name, static_set_n_defined(v->set, name));
         log_warnings(&warnings);
     } else {

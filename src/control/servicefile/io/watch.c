@@ -19,6 +19,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/inotify.h>
 #include <unistd.h>
 
@@ -44,14 +45,20 @@
 
 /* ── reading ── */
 
-/* A scandir filter that accepts *.json unless the name starts with a dot. It accepts *.hcl too, so that the parser
- * reports such files. */
+/* A scandir filter that accepts *.json unless the name starts with a dot. It also accepts the usual extensions of
+ * other configuration formats, so that the parser reports such files. Backups, scripts and certificates cause no
+ * warning. */
 static int is_service_file(const struct dirent *d)
 {
+    static const char *const extensions[] = {".json",  ".hcl",   ".yaml", ".yml", ".toml",
+                                             ".jsonc", ".json5", ".ini",  ".conf"};
     const char *extension = strrchr(d->d_name, '.');
     if (d->d_name[0] == '.' || extension == NULL)
         return false;
-    return strcmp(extension, ".json") == 0 || strcmp(extension, ".hcl") == 0;
+    for (size_t i = 0; i < ARRAY_LEN(extensions); i++)
+        if (strcasecmp(extension, extensions[i]) == 0)
+            return true;
+    return false;
 }
 
 static int compare_names(const struct dirent **a, const struct dirent **b)
@@ -78,6 +85,10 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
     struct services_file f = {.name = name};
     struct err e;
     struct buf text;
+    if (strcmp(strrchr(name, '.'), ".json") != 0) { /* It is only reported, so it need not be readable. */
+        f.text = "";
+        return each(arg, &f);
+    }
     int fd = openat(dir, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
     if (fd < 0 && errno == ENOENT)
         return ERR_NOTFOUND;

@@ -16,7 +16,7 @@
 
 struct services_file {
     const char *name;
-    const char *text; /* NULL if the file is unreadable */
+    const char *text; /* NULL if the file is unreadable; "" if its name does not end in .json */
     size_t len;
     struct stat stat; /* of the file that `text` was read from */
     struct err error; /* why the file is unreadable */

@@ -79,6 +79,23 @@ def test_hcl_is_a_warning_in_the_directory_and_an_error_for_import(server, tmp_p
     assert done.returncode != 0 and "hcl2json consul.hcl >consul.json" in done.stderr
 
 
+def test_other_formats_cause_one_warning_each(server, tmp_path):
+    shutil.copy(f"{FILES}/minimal.json", tmp_path)
+    reported, ignored = ("b.yaml", "c.yml", "d.toml", "e.JSON"), ("a.json~", "a.json.dpkg-old", "check.sh", "README")
+    for name in reported + ignored:
+        (tmp_path / name).write_text('{"service": {"name": "db", "address": "10.0.0.5", "port": 5432}}')
+    (tmp_path / "unreadable.conf").mkdir()
+    s = server(options={"registry.services_dir": tmp_path})
+    s.wait_log("unreadable.conf: this file registers nothing")
+    for name in reported:
+        line, = s.wait_log(name)
+        assert "level=warn" in line and "registers nothing" in line
+    info = s.call("INFO", "services")
+    assert (info["service_files_in_error"], info["service_file_instances"]) == (0, 1)
+    assert not any(name in line for line in s.wait_log("event=") for name in ignored)
+    assert s.cli("import", tmp_path / "b.yaml").stdout.startswith("registered 1 instance")
+
+
 HCL = """
 datacenter = "dc1"
 
