@@ -1,4 +1,6 @@
 noinst_LIBRARIES += libexplain.a
 libexplain_a_SOURCES = \
+	src/api/explain/departure.c \
+	src/api/explain/departure.h \
 	src/api/explain/explain.c \
 	src/api/explain/explain.h

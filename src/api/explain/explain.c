@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "api/explain/departure.h"
 #include "base/duration.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
@@ -29,6 +30,7 @@ struct explanation {
     struct publish_lookup match;
     const struct service *service;              /* also set if only the tag or instance ID is unknown */
     unsigned n_registered, n_served, n_expired; /* instances of the name */
+    unsigned n_up;                              /* those with GRADE_UP */
     bool has_last_resorts;
     bool is_fallback; /* on_empty = all has added instances to the name. */
 };
@@ -37,9 +39,10 @@ struct explanation {
 struct explain_row {
     const char *id, *state;
     const struct served_rule
-        *rule;          /* NULL if the instance has vanished; `state` then names the event that removed it */
-    const char *cause;  /* may be "" */
-    const char *source; /* NULL if unknown */
+        *rule;           /* NULL if the instance has vanished; `state` then names the event that removed it */
+    const char *cause;   /* may be "" */
+    const char *outlook; /* why and until when it is served although it is not up, or NULL */
+    const char *source;  /* NULL if unknown */
     uint64_t since_us;
     bool is_exact; /* false if the state may have begun before since_us */
 };
@@ -124,14 +127,55 @@ static const char *describe_cause(const struct explanation *x, const struct inst
     }
 }
 
+/* Formats what else ends the use of an instance that is not up, as a clause that begins with a comma, or as "". */
+static const char *describe_limit(const struct explanation *x, const struct instance *i, char buffer[TEXT_MAX])
+{
+    char duration[DURATION_TEXT_MAX];
+    const struct evidence evidence = instance_evidence(i, x->context->time->now_ms);
+    uint32_t remaining_ms = grade_remaining_ms(&evidence);
+    if (remaining_ms == UINT32_MAX)
+        return i->is_silent ? ", or until its lease expires, which the server may postpone for up to a day" : "";
+    if (i->remote_owner != NULL || remaining_ms == 0) /* Only the owner knows when the failures began. */
+        snprintf(buffer, TEXT_MAX, ", or until its checks have failed for %s",
+                 duration_format(GRADE_PATIENCE_MS, duration));
+    else
+        snprintf(buffer, TEXT_MAX, ", or for about %us more if it keeps failing", (remaining_ms + 999) / 1000);
+    return buffer;
+}
+
+/* Says why and until when an instance that is not up is served, or returns NULL. `reason` is that for the explained
+ * name. If that name ignores health, the result is about the service's name. It may point into `buffer`. */
+static const char *describe_outlook(const struct explanation *x, const struct instance *i, enum served_reason reason,
+                                    char buffer[TEXT_MAX])
+{
+    const char *name = "this name";
+    unsigned n_up = x->n_up;
+    if (x->match.is_id || x->match.is_peers) {
+        name = i->service->name;
+        n_up = i->service->tally.n[GRADE_UP];
+        reason = publish_listed(x->context->publisher, i, LISTED_SERVICE, "").reason;
+    }
+    if (instance_grade(i) == GRADE_UP || reason == REASON_HIDDEN || !served_rules[reason].is_in_name)
+        return NULL;
+    char limit[TEXT_MAX];
+    if (reason == REASON_ON_EMPTY)
+        snprintf(buffer, TEXT_MAX, "It stays in %s because of on_empty = all, until a better instance appears", name);
+    else if (n_up > 0)
+        snprintf(buffer, TEXT_MAX,
+                 "It stays in %s because the instances that are up might not cope alone, until enough of them work "
+                 "steadily%.100s",
+                 name, describe_limit(x, i, limit));
+    else
+        snprintf(buffer, TEXT_MAX, "It stays in %s because there is no better instance, until one appears%.100s", name,
+                 describe_limit(x, i, limit));
+    return buffer;
+}
+
 /* Writes when the row's state began, such as "for at least 5m" or "40s ago". */
 static void format_age(const struct explanation *x, const struct explain_row *row, char out[AGE_TEXT_MAX])
 {
-    uint64_t age_ms = 0;
-    if (x->context->time->wall_us > row->since_us)
-        age_ms = (x->context->time->wall_us - row->since_us) / 1000;
     char duration[DURATION_TEXT_MAX];
-    duration_format_approx(age_ms, duration);
+    duration_format_approx(render_age_ms(x->context, row->since_us), duration);
     if (row->rule == NULL)
         snprintf(out, AGE_TEXT_MAX, "%s ago", duration);
     else if (row->is_exact)
@@ -148,12 +192,15 @@ static void write_row(struct explanation *x, const struct explain_row *row)
         snprintf(subject, sizeof(subject), "%s (%s)", row->id, row->source);
     else
         CSTR_COPY(subject, row->id);
-    char age[AGE_TEXT_MAX], text[sizeof(subject) + 2 * CHECKS_REASON_MAX];
+    char age[AGE_TEXT_MAX], text[sizeof(subject) + 2 * CHECKS_REASON_MAX + TEXT_MAX];
     format_age(x, row, age);
     bool is_served = row->rule != NULL && row->rule->is_in_name;
     const char *verdict = is_served ? "served" : "excluded";
     const char *colon = row->cause[0] != '\0' ? ": " : "";
     snprintf(text, sizeof(text), "%s is %s, %s %s%s%.240s", subject, verdict, row->state, age, colon, row->cause);
+    size_t len = strlen(text);
+    if (row->outlook != NULL)
+        snprintf(text + len, sizeof(text) - len, ". %s.", row->outlook);
     writer_open_map(x->w, NULL);
     writer_text(x->w, "id", row->id);
     writer_text(x->w, "state", row->state);
@@ -183,12 +230,13 @@ static void write_instance(struct explanation *x, const struct instance *i)
     const struct alert_event *alert = alert_of_state(x->context->alerts, i);
     const struct change *change = changelog_after(x->context->changelog, i->revision - 1);
     enum served_reason reason = publish_lookup_reason(x->context->publisher, &x->match, i);
-    char cause[TEXT_MAX], source[SOURCE_MAX + 1];
+    char cause[TEXT_MAX], outlook[TEXT_MAX], source[SOURCE_MAX + 1];
     struct explain_row row = {
         .id = i->spec->id,
         .state = instance_state_name(i->verdict.state),
         .rule = &served_rules[reason],
         .cause = describe_cause(x, i, reason, cause),
+        .outlook = describe_outlook(x, i, reason, outlook),
         .source = registry_source(x->context->registry, i, source),
         .is_exact = is_about(change, i) && change->old_state != i->verdict.state,
     };
@@ -201,8 +249,7 @@ static void write_instance(struct explanation *x, const struct instance *i)
     write_row(x, &row);
 }
 
-/* Sets n_registered, n_served and is_fallback in `x` from the instances of the name. Returns the number
- * of healthy instances. */
+/* Sets the counts and flags in `x` from the instances of the name. Returns the number of healthy instances. */
 static unsigned count_instances(struct explanation *x)
 {
     unsigned n_healthy = 0;
@@ -211,6 +258,8 @@ static unsigned count_instances(struct explanation *x)
         x->n_registered++;
         if (instance_is_healthy(i))
             n_healthy++;
+        if (instance_grade(i) == GRADE_UP)
+            x->n_up++;
         enum served_reason reason = publish_lookup_reason(x->context->publisher, &x->match, i);
         if (served_rules[reason].is_served)
             x->n_served++;
@@ -418,12 +467,25 @@ static void describe_match(struct explanation *x, const char *name)
         add_sentence(x, "No registered instance or static record has this name.");
 }
 
-/* Adds the sentences for any name except the reverse name of a registered address: what it refers to, and then a
- * similar name if it may be mistyped. */
+/* Adds a sentence about the deregistration of the service's last instance. Returns false if there is none. */
+static bool describe_departure(struct explanation *x, const char *service)
+{
+    char text[DEPARTURE_TEXT_MAX];
+    const struct change *departure = departure_find(x->context, service);
+    if (departure == NULL || x->match.is_static || x->match.is_host)
+        return false;
+    writer_text(x->w, NULL, departure_describe(x->context, departure, text));
+    return true;
+}
+
+/* Adds the sentences for any name except the reverse name of a registered address: what it refers to, who has
+ * deregistered its service, or else a similar name if it may be mistyped. */
 static void describe_name(struct explanation *x)
 {
     if (x->service == NULL) {
         describe_match(x, x->match.service_label);
+        if (describe_departure(x, x->match.service_label))
+            return;
         if (x->match.is_static || x->match.has_supplement || x->n_expired > 0)
             return;
         const char *similar = find_similar_service(x);
@@ -432,6 +494,7 @@ static void describe_name(struct explanation *x)
         return;
     }
     describe_match(x, x->service->name);
+    describe_departure(x, x->service->name);
     if (x->match.has_static_srv)
         add_sentence(x, "The zone file replaces the SRV records of this name; they do not depend on health.");
     else if (x->match.has_supplement)
@@ -533,11 +596,12 @@ static bool is_vanished_service(const struct render_context *context, const char
 {
     if (stored_service_name_check(name, NULL) != 0 || !access_allows(context->client, RIGHT_READ, name))
         return false;
-    return alert_has_vanished(context->alerts, name);
+    return alert_has_vanished(context->alerts, name) || departure_find(context, name) != NULL;
 }
 
 /* Returns true if the user probably left out the domain: `text` is a single label, an SRV alias, the name of a service,
- * or ends with a service that is registered or has an alert. Only services that the client may read count. */
+ * or ends with a service that is registered, has an alert or has just been deregistered. Only services that the client
+ * may read count. */
 static bool is_relative(const struct render_context *context, const char *text)
 {
     const char *dot = strrchr(text, '.');
@@ -545,6 +609,8 @@ static bool is_relative(const struct render_context *context, const char *text)
         return true;
     const char *last_label = dot + 1;
     if (last_label[0] == '_' || readable_service(context, last_label) != NULL)
+        return true;
+    if (departure_find(context, last_label) != NULL)
         return true;
     if (!access_allows(context->client, RIGHT_READ, last_label))
         return false;

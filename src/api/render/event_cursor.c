@@ -8,8 +8,6 @@
 #include "control/notify/alert_json.h"
 #include "model/registry/setting/value.h"
 
-/* Covers the whole change log of the default size, and bounds the time of one request if that is larger. */
-#define AUDIT_CHANGES_MAX    (10000 + CHANGELOG_OLDER_MAX)
 #define NUMBERS_PER_REVISION 2
 
 void event_cursor_init(struct event_cursor *c, const char *service, bool is_audit)
@@ -24,7 +22,7 @@ uint64_t event_cursor_seek_latest(struct event_cursor *c, const struct render_co
     uint64_t n = 0;
 
     if (c->is_audit)
-        c->revision = changelog_before(context->changelog, AUDIT_CHANGES_MAX);
+        c->revision = changelog_before(context->changelog, CHANGELOG_SEARCH_MAX);
     struct event_cursor counter = *c;
     while (event_cursor_next(&counter, context))
         n++;

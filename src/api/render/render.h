@@ -38,6 +38,12 @@ static inline uint64_t render_remaining_ms(const struct render_context *context,
     return end_ms - context->time->now_ms;
 }
 
+/* Returns the time since `wall_us`, or 0 if the wall clock has been set back before it. */
+static inline uint64_t render_age_ms(const struct render_context *context, uint64_t wall_us)
+{
+    return context->time->wall_us > wall_us ? (context->time->wall_us - wall_us) / 1000 : 0;
+}
+
 /* ── service.c ── */
 
 /* Writes a service's instance counts: registered, served, by state and silent. `s` is NULL without instances. */

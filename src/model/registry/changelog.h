@@ -14,6 +14,8 @@
 #include "model/registry/registry.h"
 
 #define CHANGELOG_OLDER_MAX 4096 /* changes that are kept in addition to the newest ones */
+/* Covers the whole changelog of the default size, and bounds the time of one request if that is larger. */
+#define CHANGELOG_SEARCH_MAX (10000 + CHANGELOG_OLDER_MAX)
 
 /* A change of an instance or of a setting. */
 struct change {
@@ -60,6 +62,9 @@ void changelog_reset(struct changelog *c, uint64_t revision);
 /* Returns the oldest change with a revision above `after`, or NULL. The result is valid until the changelog is
  * modified. O(1) for the newest change, otherwise O(log n). */
 const struct change *changelog_after(const struct changelog *c, uint64_t after);
+/* Returns the newest change of an instance of `service`, or NULL if there is none among the newest
+ * CHANGELOG_SEARCH_MAX changes. The result is valid until the changelog is modified. */
+const struct change *changelog_latest_of(const struct changelog *c, const char *service);
 /* Returns the revision that precedes the newest `n` changes, or 0 if the changelog has no more than `n`. */
 uint64_t changelog_before(const struct changelog *c, uint32_t n);
 /* Returns the revision above which the changelog contains every change. */

@@ -59,6 +59,7 @@ def test_sigint_deregisters(server, start_agent, files):
     wait_served(s, "web", "127.0.0.2")
     assert agent.stop(signal.SIGINT) == 0
     assert listed(s, "web") == []
+    assert "at 127.0.0.2, was deregistered" in s.cli("explain", "web").stdout
 
 
 @pytest.mark.parametrize("args", [[], ["--address", "127.0.0.7"]])

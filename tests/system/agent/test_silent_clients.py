@@ -172,6 +172,7 @@ def test_one_silent_host_keeps_only_what_is_needed(site):
     stays(lambda: site.serves(sole=[A], reused=[A]), 2)
     assert site.alerts().keys() == {f"host {A}"}
     assert "only its port can speak for it" in site.cli("explain", "sole")
+    assert "until its lease expires" in site.cli("explain", "sole")
     own.setblocking(False)
     pytest.raises(BlockingIOError, own.accept)
 

@@ -146,6 +146,46 @@ def test_expired_service_stays_down_until_it_is_deregistered(server):
     assert passing(s) == {}
 
 
+def test_deregistration_of_the_last_instance_is_explained(server):
+    s = server()
+    for one in "ab":
+        register(s, "db", one)
+    s.call("DEREGISTER", "db", "a")
+    assert "deregistered" not in s.cli("explain", "db").stdout
+    s.cli("deregister", "db", "b")
+    register(s, "dbs", "a")
+    for name in ("db", "DB.service.local", "primary.db", "_db._tcp"):
+        _, sentence = explain(s, name)
+        assert re.fullmatch(r"The last instance of db, b at 10.0.0.5, was deregistered \w+ ago by "
+                            r"(the client at 127.0.0.1|user \d+ on a server's host)\.", sentence)
+    assert json.loads(s.cli("--json", "explain", "db").stdout)["instances"] == []
+    register(s, "db", "c")
+    s.call("DEREGISTER", "db", "c", "CRASHED")
+    assert "deregistered" not in s.cli("explain", "db").stdout
+
+
+def test_removed_service_file_is_not_blamed_on_a_client(server, tmp_path):
+    (tmp_path / "db.json").write_text('{"service": {"name": "db", "address": "10.0.0.5", "port": 5432}}')
+    s = server(options={"registry.services_dir": tmp_path})
+    (tmp_path / "db.json").unlink()
+    wait_until(lambda: "no client is on record" in explain(s, "db")[-1])
+
+
+@pytest.mark.invariant
+def test_deregistration_names_the_token_only_to_readers(server, tmp_path):
+    (tmp_path / "tokens").touch(0o600)
+    (tmp_path / "tokens").write_text("app1 app1-secret write=*\n")
+    s = server(options={"access.tokens": tmp_path / "tokens", "access.anonymous": "read=db"})
+    s.call("AUTH", "app1-secret")
+    for name in ("db", "payroll"):
+        register(s, name, "a")
+        s.call("DEREGISTER", name, "a")
+    assert explain(s, "db")[-1].endswith(" with the token app1.")
+    for prefix in ("", "a."):
+        hidden, unknown = (s.cli("explain", prefix + name, check=False) for name in ("payroll", "unknown"))
+        assert (hidden.stdout + hidden.stderr).replace("payroll", "unknown") == unknown.stdout + unknown.stderr
+
+
 def test_only_the_third_crash_is_a_loop(server):
     s = server()
     register(s, "web", "a")
@@ -210,6 +250,9 @@ def test_any_node_explains(cluster):
     c[0].call("REPORT", "db", "a", "PASSING")
     c[0].call("REPORT", "db", "a", "CRITICAL", "disk full")
     wait_until(lambda: "disk full" in explain(c[1], "db")[-1])
+    c[1].call("DEREGISTER", "db", "a")
+    for node in c:
+        wait_until(lambda: re.search("last instance of db, a .* was deregistered .* by ", explain(node, "db")[-1]))
 
 
 @pytest.mark.invariant

@@ -60,6 +60,26 @@ def consul_passing(s, query=""):
     return {entry["Service"]["Port"] for entry in entries}
 
 
+def test_explain_says_why_doubtful_instances_are_served_beside_one_that_is_up(server):
+    s = server()
+    for port in 1, 2, 3:
+        add(s, port)
+    for port in 1, 2:
+        give_grade(s, port, "doubtful")
+    assert "It stays" not in s.cli("explain", "web").stdout
+    for grade in ("doubtful", "up") * 2:  # The last one fails in turn.
+        give_grade(s, 3, grade)
+    assert s.cli("explain", "web").stdout.count("because the instances that are up might not cope alone") == 2
+
+
+def test_only_the_owner_of_a_failing_instance_gives_its_remaining_time(cluster):
+    owner, other = cluster(nodes=2)
+    add(owner, 1)
+    give_grade(owner, 1, "last_resort")
+    assert "more if it keeps failing." in owner.cli("explain", "web").stdout
+    wait_until(lambda: "or until its checks have failed for 27s." in other.cli("explain", "web").stdout)
+
+
 @pytest.mark.parametrize("seed", range(4))
 def test_each_name_chooses_among_its_own_instances(server, seed):
     s, rng = server(), random.Random(seed)

@@ -161,6 +161,7 @@ static void on_empty_is_explained(void **state)
     dns_fixture_report(&f.dns, "web", "a", CHECK_CRITICAL);
     explain("web");
     expect("\"served\":true,\"reason\":\"on_empty\"");
+    expect(". It stays in this name because of on_empty = all, until a better instance appears.\"");
     expect("[\"No instance of this name is healthy, so on_empty = all serves all that are not drained or lost.\"]");
 }
 
@@ -177,6 +178,41 @@ static void vanished_service_with_a_dot_in_its_name_is_explained(void **state)
     expect("The name is outside this server's domains.");
     access_login(&client, tokens, "0123456789abcdef-shop");
     assert_int_equal(try_explain("db.eu"), ERR_NOPERM);
+}
+
+/* Adds a deregistration by the token to the change log, which keeps 10 changes and up to 10 older ones. */
+static void record_deregistration(const char *service, const char *token, uint64_t revision)
+{
+    struct actor by = {.client = "10.0.0.7", .interface = "resp"};
+    struct service s = {.name = service};
+    const struct spec_input in = {.id = "a", .address = "10.0.0.1", .port = "80"};
+    struct instance i = {.service = &s};
+    struct effect x = {.type = EFFECT_CHANGE};
+    strcpy(by.token, token);
+    x.u.change = (struct registry_change){
+        .kind = CHANGE_DEREGISTERED, .service = &s, .instance = &i, .actor = &by, .revision = revision};
+    assert_int_equal(spec_new(&in, &spec_default_limits, &x.u.change.old_spec, NULL), 0);
+    changelog_record(changelog, &x, notify_now(&f).wall_us);
+    spec_unref(x.u.change.old_spec);
+}
+
+static void deregistration_is_called_the_last_only_if_no_later_change_is_lost(void **state)
+{
+    record_deregistration("db", "app1", 2);
+    notify_advance(&f, 300000);
+    for (uint64_t revision = 3; revision < 100; revision++)
+        record_deregistration("web", "busy", revision);
+    explain("db");
+    expect("The last instance of db, a at 10.0.0.1, was deregistered 5m ago by the client at 10.0.0.7 with the token "
+           "app1.");
+    record_deregistration("db", "busy", 100);
+    for (uint64_t revision = 101; revision < 200; revision++)
+        record_deregistration("web", "busy", revision);
+    explain("db");
+    expect("An instance of db, a at 10.0.0.1, was deregistered 5m ago");
+    changelog_reset(changelog, 200);
+    explain("db");
+    expect("[\"No registered instance or static record has this name.\"]");
 }
 
 static void virtual_addresses_are_explained_by_their_names_and_their_service(void **state)
@@ -243,6 +279,7 @@ int main(void)
         TEST(instance_of_consul_shows_the_output_of_its_checks_unless_consul_is_silent),
         TEST(on_empty_is_explained),
         TEST(vanished_service_with_a_dot_in_its_name_is_explained),
+        TEST(deregistration_is_called_the_last_only_if_no_later_change_is_lost),
         TEST(virtual_addresses_are_explained_by_their_names_and_their_service),
         TEST(different_ports_suggest_only_a_virtual_address_of_the_whole_service),
         TEST(containers_on_different_hosts_must_not_share_an_address),

@@ -1,0 +1,17 @@
+/* Finds and describes the deregistration that has left a service without instances. It raises no alert, so only the
+ * change log remembers it. */
+#ifndef API_EXPLAIN_DEPARTURE_H
+#define API_EXPLAIN_DEPARTURE_H
+
+#include "api/render/render.h"
+
+#define DEPARTURE_TEXT_MAX 1024
+
+/* Returns that change, or NULL if the service has instances, the client may not read it, or the change log lacks the
+ * change. `service` may be any text. */
+const struct change *departure_find(const struct render_context *context, const char *service);
+/* Formats a result of departure_find as a sentence that says who made the change, and when. Returns `out`. */
+const char *departure_describe(const struct render_context *context, const struct change *c,
+                               char out[DEPARTURE_TEXT_MAX]);
+
+#endif
