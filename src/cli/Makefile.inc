@@ -85,6 +85,8 @@ libcli_a_SOURCES = \
 	src/cli/json.h \
 	src/cli/keepalive.c \
 	src/cli/keepalive.h \
+	src/cli/loopback_check.c \
+	src/cli/loopback_check.h \
 	src/cli/disruption.c \
 	src/cli/disruption.h \
 	src/cli/overrides.c \

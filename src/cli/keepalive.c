@@ -107,8 +107,10 @@ static void on_registered(struct keepalive *k, const struct reply *reply)
     screen_print_to(k->messages, &out);
     buf_fini(&out);
     set_unit_status("Registered as", k->lease.id);
-    if (is_first)
+    if (is_first) {
         registration_comment_on_name(k->registration, k->cli->is_json);
+        registration_comment_on_checks(k->registration, &k->client.client);
+    }
     k->was_registered = true;
     k->retries_all_errors = true;
 }

@@ -7,7 +7,9 @@
 #include "base/text/ascii.h"
 #include "base/text/number.h"
 #include "cli/json.h"
+#include "cli/loopback_check.h"
 #include "client/cmdline/screen.h"
+#include "client/own_address.h"
 #include "client/port_check.h"
 #include "model/spec/spec.h"
 
@@ -121,6 +123,7 @@ int registration_set_endpoint(const struct cli *cli, struct registration *r, con
         bool is_only_port = has_port && r->endpoint.address[0] == '\0';
         r->address = is_only_port ? NULL : r->endpoint.address;
     }
+    r->has_default_address = r->address == NULL;
     if (r->port != NULL) {
         split_protocol(r);
         return CLI_OK;
@@ -181,6 +184,37 @@ void registration_comment_on_name(const struct registration *r, bool is_json)
     if (!service_name_is_in_dns(r->service))
         cli_fail(CLI_OK, "warning: %s will not resolve, because DNS does not serve a service name with a dot",
                  r->service);
+}
+
+/* Parses the first check of localhost into `out` and `strings`. Returns false if there is none. */
+static bool find_loopback_check(const struct registration *r, char strings[CHECK_STRINGS_MAX], struct check_spec *out)
+{
+    for (size_t i = 0; i < r->n_options; i++) {
+        if (!is_keyword_at(r, i, ATTRIBUTE_CHECK))
+            continue;
+        if (check_spec_parse(r->options[i + 1], strings, out, NULL) == 0 && loopback_check_is_literal(out))
+            return true;
+    }
+    return false;
+}
+
+bool registration_has_loopback_check(const struct registration *r)
+{
+    char strings[CHECK_STRINGS_MAX];
+    struct check_spec check;
+    return find_loopback_check(r, strings, &check);
+}
+
+void registration_comment_on_checks(const struct registration *r, const struct client *c)
+{
+    char strings[CHECK_STRINGS_MAX], server[CLIENT_ADDRESS_MAX];
+    struct check_spec check;
+    if (!find_loopback_check(r, strings, &check))
+        return;
+    client_server_address(c, server);
+    /* The default address of a local server is its own, even if that is translated (NAT). */
+    if (!r->has_default_address || !own_address_is_local(server))
+        (void)loopback_check_warn(c, r->service, r->address, &check);
 }
 
 void registration_add_renew_timeout(struct registration *r)

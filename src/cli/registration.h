@@ -31,6 +31,7 @@ struct registration {
     const char *service, *address, *port;
     struct endpoint_operand endpoint; /* storage for registration_set_endpoint */
     char port_number[PORT_TEXT_SIZE]; /* likewise */
+    bool has_default_address;         /* The user has given none. */
     bool is_udp;                      /* The port takes UDP. */
     bool is_unready;                  /* CHECK_UNREADY replaces the checks. */
     const char *holder;               /* the value of --holder, which is not in `options`, or NULL */
@@ -64,6 +65,10 @@ uint32_t registration_renew_timeout_s(const struct registration *r);
 bool registration_url_note(const char *service, char out[URL_NOTE_MAX]);
 /* Says on stderr if the service's name cannot be served in DNS, or needs another spelling in URLs. */
 void registration_comment_on_name(const struct registration *r, bool is_json);
+/* Returns true if a check names localhost or a loopback address. */
+bool registration_has_loopback_check(const struct registration *r);
+/* Says on stderr if such a check probes another host than the instance's. `c` is connected to the server. */
+void registration_comment_on_checks(const struct registration *r, const struct client *c);
 /* Adds the default RENEW_TIMEOUT for a client that keeps renewing, unless the registration has its own.
  * Call it once, after all options. */
 void registration_add_renew_timeout(struct registration *r);

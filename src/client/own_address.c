@@ -11,8 +11,7 @@
 
 #define PROBE_TIMEOUT_MS 500
 
-/* Returns true if `address` is an IP address of this host, which is the case if a socket can be bound to it. */
-static bool is_on_this_host(const char *address)
+bool own_address_is_local(const char *address)
 {
     const struct addrinfo hints = {.ai_flags = AI_NUMERICHOST, .ai_socktype = SOCK_DGRAM};
     struct addrinfo *parsed;
@@ -49,7 +48,7 @@ static void adopt_default(struct own_address *a, const char *info, const char *l
         CSTR_COPY(address, local); /* The server has found no uplink, but the user has. */
     if (address[0] == '\0' || strcmp(address, a->text) == 0)
         return;
-    if (!is_on_this_host(address)) {
+    if (!own_address_is_local(address)) {
         /* A configured address may be translated (NAT). Otherwise the server is behind a forwarded port. */
         if (a->is_configured)
             strcpy(a->text, address);
@@ -86,7 +85,7 @@ int own_address_update(struct own_address *a, struct client *c, bool is_register
     a->is_server_local = host_is_loopback(server) || strcmp(server, local) == 0;
     if (a->is_server_local)
         return ask_server(a, c, local, e);
-    if (!is_on_this_host(a->text))
+    if (!own_address_is_local(a->text))
         strcpy(a->text, local);
     return 0;
 }

@@ -15,6 +15,8 @@ struct own_address {
     bool has_warned;      /* The user knows that the program does not listen on the default address. */
 };
 
+/* Returns true if `address` is an IP address of this host, which is the case if a socket can be bound to it. */
+bool own_address_is_local(const char *address);
 /* Brings a->text up to date through the open connection `c`. An address that `is_registered` changes only if the
  * server's default has changed, or if this host has lost the address. Returns 0, or an error of client_call, which has
  * closed the connection. */

@@ -5,6 +5,7 @@
 #include "cli/cmd/table.h"
 #include "cli/input/endpoint.h"
 #include "cli/json.h"
+#include "cli/loopback_check.h"
 #include "cli/registrar.h"
 #include "cli/registration.h"
 
@@ -61,6 +62,18 @@ static int print_result(const struct registrar *r, bool is_dry_run)
     return refused != CLI_OK ? refused : status;
 }
 
+/* Warns of the first check that probes the server's host instead of its instance. */
+static void comment_on_checks(const struct service_file *file, const struct client *c)
+{
+    char address[ADDRESS_TEXT_MAX];
+    for (size_t i = 0; i < file->n; i++) {
+        const struct service_file_item *item = &file->items[i];
+        for (size_t k = 0; k < item->spec->n_checks; k++)
+            if (loopback_check_warn(c, item->service, spec_address(item->spec, address), &item->spec->more->checks[k]))
+                return;
+    }
+}
+
 /* Connects, registers the contents of the loaded file, and prints the summary, even if the run broke off. Returns the
  * exit status. */
 static int import_file(struct registrar *r)
@@ -69,6 +82,7 @@ static int import_file(struct registrar *r)
     int status = cli_open(r->cli, &c);
     if (status != CLI_OK)
         return status;
+    comment_on_checks(&r->file, &c);
     status = registrar_run(r, &c);
     client_close(&c);
     int print_status = print_result(r, false);

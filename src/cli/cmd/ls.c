@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/buf.h"
 #include "base/duration.h"
 #include "base/xalloc.h"
@@ -263,7 +264,6 @@ static void add_check_rows(struct screen_table *t, const struct reply *instances
     const char *incomplete = reply_field_text(instance, "incomplete", "");
     const char *silent = reply_field_text(instance, "silent", "");
     const char *overdue = reply_field_text(instance, "overdue", "");
-    const char *finding = reply_field_text(instance, "finding_text", "");
     const char *address_lost = reply_field_text(instance, "address_lost", "");
     const struct reply *checks = reply_field_list(instance, "checks");
     bool is_from_consul = ascii_has_prefix(reply_field_text(instance, "source", ""), SOURCE_CONSUL);
@@ -271,8 +271,6 @@ static void add_check_rows(struct screen_table *t, const struct reply *instances
         add_check_row(t, id, "unresolved", reply_field_text(instance, "address", "?"), unresolved);
     if (incomplete[0] != '\0')
         add_check_row(t, id, "incomplete", reply_field_text(instance, "address", "?"), incomplete);
-    if (finding[0] != '\0')
-        add_check_row(t, id, reply_field_text(instance, "grade", ""), "grade", finding);
     if (silent[0] != '\0')
         add_check_row(t, id, "silent", "lease", is_from_consul ? SILENT_CONSUL_REASON : SILENT_CLIENT_REASON);
     else if (overdue[0] != '\0')
@@ -300,6 +298,29 @@ static void write_checks(const struct reply *instances, bool has_all_checks, str
     if (t.n_cells > 0)
         buf_putc(out, '\n');
     screen_table_end(&t, out);
+}
+
+/* Writes a sentence for each instance that has a finding, which is the reason for its grade. */
+static void write_findings(const struct reply *instances, struct buf *out)
+{
+    const char *separator = "\n";
+    for (size_t i = 0; i < instances->n; i++) {
+        const struct reply *instance = &instances->items[i];
+        const char *finding = reply_field_text(instance, "finding_text", NULL);
+        if (finding == NULL)
+            continue;
+        buf_puts(out, separator);
+        separator = "";
+        screen_text(out, reply_field_text(instance, "id", "?"));
+        if (!reply_field_is_true(instance, "served"))
+            buf_puts(out, " is not served: ");
+        else if (strcmp(reply_field_text(instance, "grade", ""), grade_name(GRADE_UP)) == 0)
+            buf_puts(out, " is still served: ");
+        else
+            buf_puts(out, " is served for lack of better instances, although ");
+        screen_text(out, finding);
+        buf_puts(out, ".\n");
+    }
 }
 
 /* Names the instances that have no check, not even that of their port. */
@@ -434,6 +455,7 @@ static void write_instances(const struct cli *cli, const struct ls_request *requ
     screen_table_end(&t, out);
     write_answer_override(cli, service, out);
     write_checks(list, request->has_all_checks, out);
+    write_findings(list, out);
     write_unchecked(list, out);
     write_regions(&regions, out);
     reply_fini(&regions);
@@ -441,11 +463,55 @@ static void write_instances(const struct cli *cli, const struct ls_request *requ
 
 /* ── hosts and overrides ── */
 
+/* Returns the first of the instance's health checks that is critical or warns, or NULL. */
+static const struct reply *find_unhealthy_check(const struct reply *instance)
+{
+    const struct reply *checks = reply_field_list(instance, "checks");
+    for (size_t k = 0; k < checks->n; k++) {
+        enum check_status status = check_status_parse(check_summary(instance, &checks->items[k]));
+        if (status > CHECK_PASSING)
+            return &checks->items[k];
+    }
+    return NULL;
+}
+
+/* Writes the most specific reason for the instance's state, or "-" if it is simply passing. */
+static void write_cause(const struct reply *instance, struct buf *out)
+{
+    static const char *const causes[] = {"host_drain", "unresolved", "address_lost", "overdue", "cause"};
+    for (size_t k = 0; k < ARRAY_LEN(causes); k++) {
+        const char *cause = reply_field_text(instance, causes[k], "");
+        if (cause[0] != '\0') {
+            buf_puts(out, cause);
+            return;
+        }
+    }
+    const struct reply *check = find_unhealthy_check(instance);
+    if (check == NULL || reply_field_is_true(instance, "draining")) {
+        buf_puts(out, reply_field_text(instance, "finding_text", reply_field_text(instance, "reason_text", "-")));
+        return;
+    }
+    const char *output = reply_field_text(check, "output", "");
+    buf_puts(out, reply_field_text(check, "check", "?"));
+    if (output[0] != '\0')
+        buf_printf(out, ": %s", output);
+}
+
 static void write_host(const struct reply *instances, struct buf *out)
 {
     static const char *const headers[] = {"SERVICE", "ID", "ADDRESS", "PORT", "STATE", "REASON", NULL};
-    static const char *const fields[] = {"service", "id", "address", "port", "state", "host_drain"};
-    cli_write_fields(instances, headers, fields, out);
+    struct screen_table t;
+    screen_table_begin(&t, headers, screen_has_color());
+    for (size_t i = 0; i < instances->n; i++) {
+        const struct reply *instance = &instances->items[i];
+        screen_cell(&t, reply_field_text(instance, "service", "?"));
+        screen_cell(&t, reply_field_text(instance, "id", "?"));
+        screen_cell(&t, reply_field_text(instance, "address", "?"));
+        screen_cell_number(&t, reply_field_number(instance, "port", 0));
+        screen_cell(&t, reply_field_text(instance, "state", "?"));
+        cell_formatted(&t, write_cause, instance);
+    }
+    screen_table_end(&t, out);
 }
 
 static void write_overrides(const struct reply *overrides, struct buf *out)

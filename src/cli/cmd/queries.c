@@ -1,6 +1,7 @@
 /* rollcall queries: streams or ranks DNS queries. Each node logs only its own queries, so the client polls all nodes of
  * a cluster and merges the replies. */
 #include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -16,12 +17,13 @@
 #include "client/cmdline/screen.h"
 #include "cli/signals.h"
 
-#define STREAM_POLL_MS  50 /* With the server's page size, this limits a stream to 5,000 lines per second and node. */
-#define TOP_POLL_MS     1000
-#define RETRY_MS        2000
-#define TOP_DURATION_MS 10000
-#define TOP_ROWS        10
-#define TOP_ROWS_MAX    100
+#define STREAM_POLL_MS   50 /* With the server's page size, this limits a stream to 5,000 lines per second and node. */
+#define TOP_POLL_MS      1000
+#define RETRY_MS         2000
+#define TOP_DURATION_MS  10000
+#define TOP_ROWS         10
+#define TOP_ROWS_MAX     100
+#define SOURCE_NAME_SIZE 300
 
 enum { KEY_TOP = 1, KEY_DURATION, KEY_COUNT, KEY_LOCAL };
 
@@ -36,6 +38,7 @@ const struct arg_row queries_options[] = {
 /* A server whose query log is read. */
 struct query_source {
     const char *node; /* its name in the cluster, or NULL */
+    char *address;    /* owned; that of another node, or NULL while it is down */
     struct client_options options;
     struct client client;
     struct reply last; /* the latest reply, or REPLY_NULL if the server has no reader for this client */
@@ -131,6 +134,40 @@ static void disconnect_source(struct query_view *v, struct query_source *s)
     client_close(&s->client);
 }
 
+/* Returns how messages call the source. The result may point into `buffer`. */
+static const char *source_name(const struct query_source *s, char buffer[SOURCE_NAME_SIZE])
+{
+    if (s->node == NULL)
+        return s->options.server;
+    snprintf(buffer, SOURCE_NAME_SIZE, "node %s", s->node);
+    return buffer;
+}
+
+/* Takes the address from the node's entry in a reply to NODES, which has none while the node is down. */
+static void set_address(struct query_source *s, const struct reply *node)
+{
+    const char *address = reply_field_text(node, "address", NULL);
+    if (address == NULL)
+        return;
+    s->address = xstrdup(address);
+    s->options.server = s->address;
+    client_init(&s->client, &s->options);
+}
+
+/* Asks the user's server whether a node that was down has returned, and sets its address if so. */
+static void find_address(const struct query_view *v, struct query_source *s)
+{
+    struct client *server = &v->sources[0].client;
+    struct reply nodes;
+    struct err ignored;
+    if (server->fd < 0 || client_call(server, (const char *const[]){"NODES"}, 1, &nodes, &ignored) != 0)
+        return;
+    for (size_t i = 0; i < nodes.n && s->address == NULL; i++)
+        if (strcmp(reply_field_text(&nodes.items[i], "name", ""), s->node) == 0)
+            set_address(s, &nodes.items[i]);
+    reply_fini(&nodes);
+}
+
 /* Connects if necessary, and sends QUERIES with the cursor of the previous reply, if there is one. Returns 0 or an
  * error of the client. */
 static int request_queries(const struct query_view *v, struct query_source *s, struct reply *out, struct err *e)
@@ -144,6 +181,11 @@ static int request_queries(const struct query_view *v, struct query_source *s, s
         argv[n++] = "CURSOR";
         argv[n++] = cursor;
     }
+    if (s != &v->sources[0] && s->address == NULL) {
+        find_address(v, s);
+        if (s->address == NULL)
+            return err_set(e, ERR_IO, "the node is down or disconnected");
+    }
     if (s->client.fd < 0) {
         int rc = client_open(&s->client, e);
         if (rc != 0)
@@ -156,6 +198,7 @@ static int request_queries(const struct query_view *v, struct query_source *s, s
  * CLI_OK, or CLI_UNREACHABLE or CLI_REFUSED with the reason in `e`, which is not printed. */
 static int fetch(const struct query_view *v, struct query_source *s, struct err *e)
 {
+    char name[SOURCE_NAME_SIZE];
     struct reply r;
     if (request_queries(v, s, &r, e) != 0)
         return CLI_UNREACHABLE;
@@ -166,7 +209,7 @@ static int fetch(const struct query_view *v, struct query_source *s, struct err 
     }
     long long dropped = reply_field_number(&r, "dropped", 0) - reply_field_number(&s->last, "dropped", 0);
     if (dropped > 0)
-        cli_fail(CLI_OK, "%s dropped %lld entries that were not read in time", s->options.server, dropped);
+        cli_fail(CLI_OK, "%s dropped %lld entries that were not read in time", source_name(s, name), dropped);
     reply_fini(&s->last);
     s->last = r;
     return CLI_OK;
@@ -176,8 +219,9 @@ static int fetch(const struct query_view *v, struct query_source *s, struct err 
  * stay in the rankings. */
 static void schedule_retry(struct query_view *v, struct query_source *s, const struct err *e)
 {
+    char name[SOURCE_NAME_SIZE];
     if (s->retry_ms == 0)
-        cli_fail(CLI_OK, "queries at %s are missing: %s; retrying", s->options.server, e->text);
+        cli_fail(CLI_OK, "queries at %s are missing: %s; retrying", source_name(s, name), e->text);
     s->retry_ms = clock_mono_ms() + RETRY_MS;
     disconnect_source(v, s);
 }
@@ -220,16 +264,17 @@ static int poll_sources(struct query_view *v, bool is_last)
     return CLI_OK;
 }
 
-/* Adds a source. `address` is NULL for the server that the user named. */
-static void add_source(struct query_view *v, const char *node, const char *address)
+/* Adds a source. `node` is its entry in the reply to NODES, or NULL for the server that the user named. */
+static void add_source(struct query_view *v, const struct reply *node)
 {
     struct query_source *s = &v->sources[v->n_sources++];
-    *s = (struct query_source){.node = node, .options = v->cli->client, .last.type = REPLY_NULL};
-    if (address != NULL) {
-        s->options.server = address;
-        s->options.timeout_ms = TOP_POLL_MS; /* A failed node must not delay the others for long. */
-    }
+    *s = (struct query_source){.options = v->cli->client, .last.type = REPLY_NULL};
     client_init(&s->client, &s->options);
+    if (node == NULL)
+        return;
+    s->node = reply_field_text(node, "name", "?");
+    s->options.timeout_ms = TOP_POLL_MS; /* A failed node must not delay the others for long. */
+    set_address(s, node);
 }
 
 /* Adds the server as a source and, without --local, the other nodes of its cluster. */
@@ -241,14 +286,13 @@ static int find_sources(struct query_view *v)
             return status;
     }
     v->sources = xcalloc(v->nodes.n + 1, sizeof(*v->sources));
-    add_source(v, NULL, NULL);
+    add_source(v, NULL);
     for (size_t i = 0; i < v->nodes.n; i++) {
         const struct reply *node = &v->nodes.items[i];
-        const char *name = reply_field_text(node, "name", "?");
         if (reply_field_is_true(node, "self"))
-            v->sources[0].node = name;
+            v->sources[0].node = reply_field_text(node, "name", "?");
         else
-            add_source(v, name, reply_field_text(node, "address", ""));
+            add_source(v, node);
     }
     return CLI_OK;
 }
@@ -363,6 +407,8 @@ int cli_cmd_queries(struct cli *cli, struct args *a)
         status = read_sources(&v);
     rankings_fini(&v.rankings);
     reply_fini(&v.nodes);
+    for (size_t i = 0; i < v.n_sources; i++)
+        free(v.sources[i].address);
     free(v.sources);
     return status;
 }

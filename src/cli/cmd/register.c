@@ -1,6 +1,7 @@
 /* rollcall register: registers an instance. With --keep, renews its lease until a signal stops the command. */
 #include <fnmatch.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "base/buf.h"
 #include "cli/cmd/table.h"
@@ -36,6 +37,19 @@ static int keep_registered(struct cli *cli, struct registration *r, struct own_a
     return status != CLI_OK ? status : end_status;
 }
 
+/* Warns of a check that probes the wrong host. Only a connection tells where the server is. */
+static void comment_on_checks(const struct cli *cli, const struct registration *r)
+{
+    struct client c;
+    struct err ignored;
+    if (!registration_has_loopback_check(r))
+        return;
+    client_init(&c, &cli->client);
+    if (client_open(&c, &ignored) == 0)
+        registration_comment_on_checks(r, &c);
+    client_close(&c);
+}
+
 /* Sends one REGISTER, and prints the instance ID and the lease. Returns the exit status. */
 static int register_once(struct cli *cli, const struct registration *r)
 {
@@ -49,6 +63,7 @@ static int register_once(struct cli *cli, const struct registration *r)
     if (status != CLI_OK)
         return status;
     registration_comment_on_name(r, cli->is_json);
+    comment_on_checks(cli, r);
     registration_describe(r, &reply, cli->is_json, REGISTERED_ONCE, &out);
     status = cli_print(&out);
     reply_fini(&reply);
@@ -68,6 +83,44 @@ static int register_own_address(struct cli *cli, struct registration r, bool sho
     return register_once(cli, &r);
 }
 
+/* In the order of the command line. */
+enum operand_kind { OPERAND_SERVICE, OPERAND_ADDRESS, OPERAND_PORT, N_OPERAND_KINDS };
+
+/* A host name cannot be told from a service. */
+static enum operand_kind guess_kind(const char *operand)
+{
+    if (endpoint_is_port(operand))
+        return OPERAND_PORT;
+    if (address_is_ip(operand) || strchr(operand, ':') != NULL)
+        return OPERAND_ADDRESS;
+    return OPERAND_SERVICE;
+}
+
+/* Refuses operands that are evidently in the wrong order, and shows the right one. The server would accept an IPv4
+ * address as a service, and the service as a host name. Returns CLI_OK or CLI_USAGE. */
+static int check_order(const struct cli *cli, const struct args *a)
+{
+    const char *by_kind[N_OPERAND_KINDS] = {NULL};
+    bool is_ambiguous = false, is_ordered = true;
+    for (int i = 0; i < a->n_operands; i++) {
+        enum operand_kind kind = guess_kind(a->operands[i]);
+        if (by_kind[kind] != NULL)
+            is_ambiguous = true;
+        if (i > 0 && kind < guess_kind(a->operands[i - 1]))
+            is_ordered = false;
+        by_kind[kind] = a->operands[i];
+    }
+    if (is_ordered || is_ambiguous || by_kind[OPERAND_SERVICE] == NULL)
+        return CLI_OK;
+    struct buf ordered = {0};
+    for (size_t kind = 0; kind < N_OPERAND_KINDS; kind++)
+        if (by_kind[kind] != NULL)
+            buf_printf(&ordered, " %s", by_kind[kind]);
+    int status = cli_usage(cli, "wrong order of arguments; write `rollcall register%s`", buf_cstr(&ordered));
+    buf_fini(&ordered);
+    return status;
+}
+
 int cli_cmd_register(struct cli *cli, struct args *a)
 {
     struct registration r = {.n_options = 0};
@@ -83,12 +136,12 @@ int cli_cmd_register(struct cli *cli, struct args *a)
     }
     if (a->n_operands == 1 && fnmatch("*.json", a->operands[0], 0) == 0)
         return cli_usage(cli, "for a service file, run `rollcall import %s`", a->operands[0]);
-    if (cli_check_operands(cli, a, 2, 3) != CLI_OK)
+    if (cli_check_operands(cli, a, 2, 3) != CLI_OK || check_order(cli, a) != CLI_OK)
         return CLI_USAGE;
     const char *address = a->n_operands == 3 ? a->operands[1] : NULL;
     if (registration_set_endpoint(cli, &r, address, a->operands[a->n_operands - 1]) != CLI_OK)
         return CLI_USAGE;
-    if (r.address == NULL && address_is_ip(a->operands[0]))
+    if (address_is_ip(a->operands[0]) && (r.address == NULL || !address_is_ip(r.address)))
         return cli_usage(cli, "missing service name before the address %s", a->operands[0]);
     registration_set_service(&r, a->operands[0]);
     if (r.address == NULL)

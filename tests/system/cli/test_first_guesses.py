@@ -63,6 +63,50 @@ def test_register_accepts_an_endpoint(server):
     fails(s, "register web.json", USAGE, "rollcall import web.json")
 
 
+def test_register_shows_the_right_order(server):
+    s = server()
+    for typed in ("10.0.0.7 api 8080", "10.0.0.7 8080 api", "api 8080 10.0.0.7", "8080 api 10.0.0.7"):
+        fails(s, f"register {typed}", USAGE, "`rollcall register api 10.0.0.7 8080`")
+    fails(s, "register --keep 10.0.0.7:8080 api", USAGE, "`rollcall register api 10.0.0.7:8080`")
+    fails(s, "register 2001:db8::7 api 53/udp", USAGE, "`rollcall register api 2001:db8::7 53/udp`")
+    fails(s, "register 8080 api", USAGE, "`rollcall register api 8080`")
+    fails(s, "register 10.0.0.7 api:8080", USAGE, "missing service name")
+    assert s.call("LIST") == []
+    for typed in ("404 10.0.0.7 80", "404 10.0.0.7:80", "404 80", "404 web.service.local 80", "a web.service.local:80"):
+        assert run(s, f"register {typed}").returncode == 0, typed
+
+
+def test_check_of_localhost_warns_unless_it_reaches_the_instance(server):
+    """No probe leaves the host, because each check names localhost or is no probe."""
+    s = server()
+    warning = "probes its own host as localhost; to probe 192.0.2.7, omit the host"
+    check = f"--check http://localhost:{s.dns.port}/"
+    done = run(s, f"register api 192.0.2.7 8080 --check tcp://localhost {check}")
+    assert done.returncode == 0 and done.stderr.count(warning) == 1
+    assert "as ::1;" in run(s, "register api 192.0.2.7:8080 --check tcp://[::1]").stderr
+    assert warning in run(s, f"run --service job --address 192.0.2.7:80 --wait-port 0 {check} -- sleep 1").stderr
+    for address, warns in (("192.0.2.7", True), ("127.0.0.2", False)):
+        service = {"name": "db", "address": address, "port": 5432, "check": "tcp://localhost"}
+        assert (warning in s.cli("import", "-", stdin=json.dumps({"service": service})).stderr) == warns
+    for typed in (f"127.0.0.2 8080 {check}", f"8080 {check}", "127.0.0.2 8080 --check http://",
+                  "192.0.2.7 8080 --meta CHECK=tcp://localhost"):
+        assert "probes" not in run(s, f"register api {typed}").stderr, typed
+    assert "probes" not in s.cli("register", "api", socket.gethostname(), 8080, *check.split()).stderr
+
+
+def test_ls_gives_the_cause_of_a_failure(server):
+    s = server()
+    for one in "abcd":
+        s.call("REGISTER", "web", "10.0.0.1", 80, "ID", one, "CHECK", "ttl 1h")
+    s.call("REPORT", "web", "a", "PASSING")
+    s.call("REPORT", "web", "b", "PASSING")
+    s.call("REPORT", "web", "b", "CRITICAL", "disk full")
+    s.call("REPORT", "web", "c", "WARNING", "slow")
+    rows = [line.split(None, 4)[4].split(None, 1) for line in run(s, "ls --host 10.0.0.1").stdout.splitlines()[1:]]
+    assert sorted(rows) == [["critical", "ttl 1h: disk full"], ["passing", "-"],
+                            ["starting", "its checks have not passed yet"], ["warning", "ttl 1h: slow"]]
+
+
 def test_a_check_copied_from_the_listing_of_an_agent_is_refused(s):
     """Nothing would run it, so the instance would never be served."""
     fails(s, "register --keep new 10.0.0.9:80 --check agent:tcp://", USAGE, 'omit "agent:"')

@@ -1,5 +1,6 @@
 """Checks with default timing against real processes. tests/sim/test_failover.c tests the timing rules themselves."""
 
+import re
 import select
 import signal
 import socket
@@ -84,13 +85,23 @@ def test_last_instance_stays_in_dns(server):
         wait_for_a_probe(s)
     wait_until(lambda: state(s, "web", "a") == "critical")
     outputs = [s.cli(command, "web", check=False).stdout for command in ("explain", "ls", "doctor")]
+    of_instance, of_host = s.cli("explain", "web", "a").stdout, s.cli("ls", "--host", "127.0.0.1").stdout
     if time.monotonic() - began < 25:
+        for name, text in ("this name", outputs[0]), ("web", of_instance):
+            limit = re.search(f"It stays in {name} because there is no better instance, until one appears, "
+                              r"or for about (\d+)s more if it keeps failing\.", text)
+            assert 27 - (time.monotonic() - began) - 1 <= int(limit[1]) <= 27
+        assert "a is served for lack of better instances, although its port has refused connections." in outputs[1]
+        assert "refused" in of_host
         assert is_served(s) and not s.call("EVENTS", "web")
         assert "as a last resort" in outputs[0] and "its port has refused connections" in outputs[0]
         assert "critical, served as last resort" in outputs[1] and "passing" not in outputs[1]
         assert "web serves only critical instances" in outputs[2]
     s.call("REGISTER", "web", "127.0.0.2", 80, "ID", "spare")
-    assert not is_served(s)
+    assert not is_served(s) and "It stays" not in s.cli("explain", "web").stdout + s.cli("explain", "web", "a").stdout
+    listing = s.cli("ls", "web").stdout
+    if time.monotonic() - began < 25:
+        assert "\na is not served: its port has refused connections.\n" in listing and "last_resort" not in listing
 
 
 def test_server_that_has_closed_its_listener_leaves_dns(server):

@@ -169,6 +169,18 @@ def test_rankings_cover_the_cluster(cluster):
             "clients": [{"client": "127.0.0.1", "count": 4}], "nxdomains": [{"name": WEB, "count": 3}]}
 
 
+def test_node_that_is_down_is_named_and_joins_when_it_returns(cluster):
+    a, b = cluster(nodes=2)
+    b.stop()
+    wait_until(lambda: pairs(a.call("NODES")[1])["address"] is None)
+    with queries([a], "--count", "1") as process:
+        assert "queries at node n1 are missing: the node is down" in process.stderr.readline()
+        b.start()
+        wait_until(lambda: counter(b, "readers") == 1)
+        b.query(WEB)
+        assert "  n1  " in output(process)
+
+
 def test_rankings_are_printed_but_fail_if_the_server_is_lost(server):
     s = server()
     with queries([s], "--top", "--duration", "1h") as process:
