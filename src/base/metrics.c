@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/text/cstr.h"
+#include "base/text/utf8.h"
 
 const char *const info_section_names[INFO_SECTIONS] = {"server", "clients", "dns",      "regions",  "forward", "health",
                                                        "hosts",  "store",   "cluster",  "services", "import",  "export",
@@ -50,6 +51,27 @@ static void write_value(struct metric_sink *sink, uint64_t value)
         buf_printf(sink->out, " %" PRIu64 "\n", value);
 }
 
+/* Writes a quoted label value. The text format has only three escapes, and one invalid byte fails the whole scrape. */
+static void write_label_value(struct buf *out, const char *text)
+{
+    const uint8_t *at = (const uint8_t *)text;
+    const uint8_t *end = at + strlen(text);
+    buf_putc(out, '"');
+    while (at < end) {
+        size_t len = utf8_char_len(at, (size_t)(end - at));
+        if (*at == '\n')
+            buf_puts(out, "\\n");
+        else if (*at == '"' || *at == '\\')
+            buf_printf(out, "\\%c", *at);
+        else if (len == 0 || utf8_is_control(at, len))
+            buf_puts(out, UTF8_REPLACEMENT);
+        else
+            buf_append(out, at, len);
+        at += len > 0 ? len : 1;
+    }
+    buf_putc(out, '"');
+}
+
 void metric_sample(struct metric_sink *sink, uint64_t value, ...)
 {
     if (sink->prometheus == NULL)
@@ -61,7 +83,7 @@ void metric_sample(struct metric_sink *sink, uint64_t value, ...)
     for (const char *label = va_arg(args, const char *); label != NULL; label = va_arg(args, const char *)) {
         const char *text = va_arg(args, const char *);
         buf_printf(sink->out, "%c%s=", has_labels ? ',' : '{', label);
-        buf_json_string(sink->out, text, strlen(text)); /* JSON and Prometheus escape printable text in the same way. */
+        write_label_value(sink->out, text);
         has_labels = true;
     }
     va_end(args);

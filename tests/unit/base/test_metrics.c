@@ -24,7 +24,7 @@ static void emit_peers(const void *values, struct metric_sink *sink)
 {
     assert_ptr_equal(values, &sample);
     metric_field(sink, "0", "load=%d", 3);
-    metric_sample(sink, 3, "peer", "a\"b\\c\n", "zone", "eu", NULL);
+    metric_sample(sink, 3, "peer", "a\"b\\c\n", "zone", "eu\t\xff", NULL);
 }
 
 #define AT(member) METRIC_MEMBER(struct sample, member)
@@ -74,14 +74,15 @@ static void prometheus_has_types_units_and_labels(void **state)
     struct buf text = {0};
     metrics_emit(&(struct metric_sink){.prometheus = &text}, &table, &sample);
     metrics_emit(&(struct metric_sink){.prometheus = &text}, &table, NULL);
-    expect_and_free(&text, "# HELP lookups_total Lookups.\n# TYPE lookups_total counter\n"
-                           "lookups_total{result=\"hit\"} 7\n"
-                           "# HELP age_seconds Age.\n# TYPE age_seconds gauge\nage_seconds 2.005\n"
-                           "# HELP up Up.\n# TYPE up gauge\nup 1\n"
-                           "# HELP load Load.\n# TYPE load gauge\nload{peer=\"a\\\"b\\\\c\\n\",zone=\"eu\"} 3\n"
-                           "# HELP wait_seconds Waits.\n# TYPE wait_seconds histogram\n"
-                           "wait_seconds_bucket{le=\"0.005\"} 1\nwait_seconds_bucket{le=\"1\"} 3\n"
-                           "wait_seconds_bucket{le=\"+Inf\"} 7\nwait_seconds_count 7\nwait_seconds_sum 9.050\n");
+    expect_and_free(&text,
+                    "# HELP lookups_total Lookups.\n# TYPE lookups_total counter\n"
+                    "lookups_total{result=\"hit\"} 7\n"
+                    "# HELP age_seconds Age.\n# TYPE age_seconds gauge\nage_seconds 2.005\n"
+                    "# HELP up Up.\n# TYPE up gauge\nup 1\n"
+                    "# HELP load Load.\n# TYPE load gauge\nload{peer=\"a\\\"b\\\\c\\n\",zone=\"eu\ufffd\ufffd\"} 3\n"
+                    "# HELP wait_seconds Waits.\n# TYPE wait_seconds histogram\n"
+                    "wait_seconds_bucket{le=\"0.005\"} 1\nwait_seconds_bucket{le=\"1\"} 3\n"
+                    "wait_seconds_bucket{le=\"+Inf\"} 7\nwait_seconds_count 7\nwait_seconds_sum 9.050\n");
 }
 
 #define LIST ".Bl -tag -width Ds -compact\n"
