@@ -1,55 +1,79 @@
-# Alert rules for Prometheus. Scrape each rollcall cluster as one job, so that a service alerts once and not per node.
+# Alert rules for Prometheus and rollcall 2.1 or later. Scrape each cluster as one job, so that a fault alerts once and
+# not per node. The job's name should contain "rollcall", and its token needs the right read=*.
 groups:
   - name: rollcall
     rules:
-      - alert: RollcallServiceDown
-        expr: sum by (job, service) (rollcall_service_instances{state=~"passing|warning"}) == 0
+      # The servers' own alerts, as `rollcall alerts` lists them.
+      - alert: RollcallAlert
+        expr: |
+          max by (job, name, severity, service, subject) (
+            # A node that is not ready has an outdated view of the cluster, which counts only if no node is ready.
+            (rollcall_alert{scope="shared"} unless on (job, instance) (rollcall_ready == 0 and on (job) rollcall_ready == 1))
+            or rollcall_alert{scope="own"}
+            # An alert lasts while no server responds, so that a restart does not send it again.
+            or (ALERTS{alertname="RollcallAlert", alertstate="firing"} and on (job) max by (job) (up) == 0)
+          )
+        for: 30s
+        annotations:
+          summary: "{{ $labels.name }}:{{ with $labels.service }} {{ . }}{{ end }}{{ with $labels.subject }} {{ . }}{{ end }}"
+          description: >-
+            {{ with printf "rollcall_alert{job=%q, service=%q, subject=%q}" $labels.job $labels.service $labels.subject | query -}}
+            {{ with first . | label "address" }}{{ . }}: {{ end }}{{ first . | label "reason" }}
+            {{- end }}
+      # A server that Prometheus cannot scrape, unless the other nodes already report it as "node NAME".
+      - alert: RollcallServerDown
+        expr: |
+          (up{job=~"(?i).*rollcall.*"} == 0 or (up == 0 and on (job) last_over_time(rollcall_build_info[1w])))
+          unless on (job, instance) (
+            label_replace(last_over_time(rollcall_build_info[1w]), "subject", "node $1", "node", "(.*)")
+            and on (job, subject) ALERTS{alertname="RollcallAlert"}
+          )
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "The rollcall server {{ $labels.instance }} is down, or Prometheus cannot scrape it."}
+      # A drain is no failure, so the servers raise no alert for it.
+      - alert: RollcallServiceDrained
+        expr: |
+          sum by (job, service) (rollcall_service_instances{state!~"draining|maintenance"}) == 0
+          unless on (job, service) (rollcall_alert{name="service_down"} or rollcall_service_silenced)
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.service }} has no healthy instance."}
-      - alert: RollcallServiceDegraded
-        expr: >-
-          sum by (job, service) (rollcall_service_instances{state=~"critical|held|lost"})
-          >= (sum by (job, service) (rollcall_service_instances{state=~"passing|warning"}) > 0)
-        for: 5m
-        labels: {severity: warning}
-        annotations: {summary: "At least half of the instances of {{ $labels.service }} have failed."}
-      - alert: RollcallServicesOmitted
-        expr: rollcall_services_omitted > 0
-        for: 5m
-        labels: {severity: info}
-        annotations: {summary: "{{ $labels.instance }} omits services from its metrics."}
+        annotations: {summary: "{{ $labels.service }} has no instance that is not drained."}
       - alert: RollcallNotReady
-        expr: rollcall_ready == 0
+        expr: rollcall_ready == 0 unless on (job) ALERTS{alertname="RollcallAlert", service="", subject="etcd"}
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} is not ready; /readyz gives the reason."}
+      # With `[etcd] stale_after = 0`, nodes without etcd stay ready and raise no alert.
       - alert: RollcallStoreFailing
-        expr: rollcall_store_failing == 1
+        expr: |
+          max by (job) (
+            rollcall_store_failing == 1 and rollcall_ready == 1 and on (job, instance) rollcall_build_info{store="etcd"}
+          )
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "The store of {{ $labels.instance }} rejects writes."}
-      - alert: RollcallQuotaExceeded
-        expr: increase(rollcall_quota_refusals_total[10m]) > 0
-        labels: {severity: warning}
-        annotations: {summary: "The token {{ $labels.token }} has reached its {{ $labels.quota }} quota."}
-      - alert: RollcallStoreDamaged
-        expr: rollcall_store_damaged == 1
-        for: 1m
-        labels: {severity: critical}
-        annotations: {summary: "The store of {{ $labels.instance }} was damaged, and instances may be missing."}
+        annotations: {summary: "A node cannot write to etcd."}
       - alert: RollcallUpstreamsFailing
         expr: rollcall_upstreams_failing == 1
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} cannot resolve external names."}
+      - alert: RollcallQuotaExceeded
+        expr: sum by (job, token, quota) (increase(rollcall_quota_refusals_total[10m])) > 0
+        labels: {severity: warning}
+        annotations: {summary: "The token {{ $labels.token }} has reached its {{ $labels.quota }} quota."}
       - alert: RollcallNotificationsFailing
         expr: rollcall_notify_failing > 0
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} cannot deliver notifications."}
-      - alert: RollcallCertificateExpiring
-        expr: rollcall_certificate_expiry_timestamp_seconds - time() < 30 * 86400
-        for: 5m
+      - alert: RollcallAlertsOmitted
+        expr: max by (job) (rollcall_alerts_omitted) > 0
+        for: 30s
         labels: {severity: warning}
-        annotations: {summary: "The {{ $labels.certificate }} of {{ $labels.instance }} expires within 30 days."}
+        annotations: {summary: "The metrics omit {{ $value }} alerts; `rollcall alerts` lists them."}
+      - alert: RollcallServicesOmitted
+        expr: max by (job) (rollcall_services_omitted) > 0
+        for: 5m
+        labels: {severity: info}
+        annotations: {summary: "The metrics omit {{ $value }} services."}

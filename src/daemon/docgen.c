@@ -27,19 +27,33 @@
 #include "nameserver/workers/worker.h"
 
 /* In the order of the INFO sections. */
-static const struct metric_table *const metric_tables[] = {&process_metrics,  &default_address_metrics,
-                                                           &protocol_metrics, &domain_metrics,
-                                                           &answer_metrics,   &nameserver_metrics,
-                                                           &publish_metrics,  &querylog_metrics,
-                                                           &region_metrics,   &forward_metrics,
-                                                           &health_metrics,   &resolver_metrics,
-                                                           &store_metrics,    &store_status_metrics,
-                                                           &cluster_metrics,  &servicefile_metrics,
-                                                           &import_metrics,   &consul_metrics,
-                                                           &export_metrics,   &http_metrics,
-                                                           &notify_metrics,   &certificate_metrics,
-                                                           &registry_metrics, &service_metrics,
-                                                           &token_metrics,    NULL};
+static const struct metric_table *const metric_tables[] = {&process_metrics,
+                                                           &default_address_metrics,
+                                                           &protocol_metrics,
+                                                           &domain_metrics,
+                                                           &answer_metrics,
+                                                           &nameserver_metrics,
+                                                           &publish_metrics,
+                                                           &querylog_metrics,
+                                                           &region_metrics,
+                                                           &forward_metrics,
+                                                           &health_metrics,
+                                                           &resolver_metrics,
+                                                           &store_metrics,
+                                                           &store_status_metrics,
+                                                           &cluster_metrics,
+                                                           &servicefile_metrics,
+                                                           &import_metrics,
+                                                           &consul_metrics,
+                                                           &export_metrics,
+                                                           &http_metrics,
+                                                           &notify_metrics,
+                                                           &certificate_metrics,
+                                                           &alert_metrics,
+                                                           &registry_metrics,
+                                                           &service_metrics,
+                                                           &token_metrics,
+                                                           NULL};
 
 static void write_info_fields(struct buf *out)
 {

@@ -8,6 +8,7 @@ libhttp_a_SOURCES += \
 	src/api/http/native/discovery.c \
 	src/api/http/native/events.c \
 	src/api/http/native/history.c \
+	src/api/http/native/metrics.c \
 	src/api/http/native/query.c \
 	src/api/http/native/routes.c \
 	src/api/http/native/services.c \

@@ -24,10 +24,10 @@ static void write_alert(struct writer *w, const struct render_context *context, 
     writer_close_map(w);
 }
 
-static bool is_shown(const struct render_context *context, const struct alert *alert, const char *pattern)
+bool render_shows_alert(const struct render_context *context, const struct alert *alert, const char *pattern)
 {
     const char *service = alert->newest->event.service;
-    if (alert->host != NULL && strcmp(pattern, "*") == 0 && is_shown(context, alert->host, pattern))
+    if (alert->host != NULL && strcmp(pattern, "*") == 0 && render_shows_alert(context, alert->host, pattern))
         return false;
     return alert_is_active(alert) && notify_matches(pattern, cstr_or_empty(service)) &&
            access_allows(context->client, RIGHT_READ, service);
@@ -43,7 +43,7 @@ size_t render_alerts(struct writer *w, const char *key, const struct render_cont
         const struct alert *alert = NULL;
         while ((alert = alert_tracker_next(context->alerts, alert)) != NULL) {
             int rank = alert->host != NULL ? SEVERITY_INFO : (int)alert->severity; /* Merged ones displace no other. */
-            if (rank != severity || !is_shown(context, alert, pattern))
+            if (rank != severity || !render_shows_alert(context, alert, pattern))
                 continue;
             n_found++;
             if (n_found <= max)

@@ -12,6 +12,7 @@
 #include "control/core/core.h"
 #include "model/registry/changelog.h"
 
+struct alert;
 struct alert_tracker;
 struct config_virtual;
 struct notify;
@@ -88,8 +89,10 @@ void render_nodes(struct writer *w, const char *key, const struct render_context
 
 /* Writes an array of the silences that the client may read. */
 void render_silences(struct writer *w, const char *key, const struct render_context *context);
-/* Writes an array of up to `max` active, readable alerts, the critical ones first. `pattern` selects their services.
- * "*" omits those that a host's alert stands for. Returns how many did not fit. */
+/* Returns true if the alert is active and readable, and `pattern` selects its service. "*" omits those that a host's
+ * alert stands for. */
+bool render_shows_alert(const struct render_context *context, const struct alert *alert, const char *pattern);
+/* Writes an array of up to `max` such alerts, the critical ones first. Returns how many did not fit. */
 size_t render_alerts(struct writer *w, const char *key, const struct render_context *context, const char *pattern,
                      size_t max);
 /* Writes an array with the delivery status of each notifier. */

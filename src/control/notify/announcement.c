@@ -8,12 +8,10 @@
 #include "control/notify/private.h"
 
 #define NOTIFIER_WORD "notifier "
-#define SUBJECT_MAX   255
 
 /* ── writing ── */
 
-/* Returns true for an active alert about this node that the other nodes cannot observe themselves. */
-static bool is_announced(const struct alert *alert)
+bool alert_is_announced(const struct alert *alert)
 {
     const struct alert_event *event = &alert->newest->event;
     bool is_about_this_node = event->service == NULL && !alert->is_cluster_wide;
@@ -22,14 +20,20 @@ static bool is_announced(const struct alert *alert)
     return strcmp(event->subject, CONDITION_ETCD) != 0; /* It would arrive only after the outage. */
 }
 
-/* Appends the alert's line. Its subject names this node, so that it differs from the reader's own. */
+const char *announcement_subject(const struct alert *alert, const char *node, char out[ANNOUNCED_SUBJECT_SIZE])
+{
+    const char *subject = alert->newest->event.subject;
+    if (alert->names_node)
+        return subject;
+    snprintf(out, ANNOUNCED_SUBJECT_SIZE, "%s of node %s", subject, node);
+    return out;
+}
+
 static void write_alert(const struct notify *n, const struct alert *alert, struct buf *out)
 {
-    const struct alert_event *event = &alert->newest->event;
-    buf_printf(out, "alert %d %s", (int)alert->severity, event->subject);
-    if (!alert->names_node)
-        buf_printf(out, " of node %s", n->sender);
-    buf_printf(out, "\t%.*s\n", ERR_TEXT_MAX, event->reason);
+    char subject[ANNOUNCED_SUBJECT_SIZE];
+    buf_printf(out, "alert %d %s\t%.*s\n", (int)alert->severity, announcement_subject(alert, n->sender, subject),
+               ERR_TEXT_MAX, alert->newest->event.reason);
 }
 
 void announcement_write(const struct notify *n, struct buf *out)
@@ -38,7 +42,7 @@ void announcement_write(const struct notify *n, struct buf *out)
         if (n->notifiers[i].config != NULL)
             buf_printf(out, NOTIFIER_WORD "%s\n", n->notifiers[i].id);
     LIST_FOR_EACH (const struct alert, alert, &n->alerts->all, link)
-        if (is_announced(alert) && out->len + ALERT_LINE_MAX <= NOTIFY_VALUE_MAX)
+        if (alert_is_announced(alert) && out->len + ALERT_LINE_MAX <= NOTIFY_VALUE_MAX)
             write_alert(n, alert, out);
 }
 
@@ -85,7 +89,7 @@ static bool next_alert(const struct announcement *a, const char **at, char line[
             continue;
         char *subject = line + subject_at;
         size_t len = strcspn(subject, "\t");
-        if (len == 0 || len >= SUBJECT_MAX || subject[len] != '\t')
+        if (len == 0 || len >= ANNOUNCED_SUBJECT_SIZE || subject[len] != '\t')
             continue;
         subject[len] = '\0';
         *out = (struct condition){.subject = subject,

@@ -7,13 +7,21 @@
 #ifndef CONTROL_NOTIFY_ANNOUNCEMENT_H
 #define CONTROL_NOTIFY_ANNOUNCEMENT_H
 
+#include "control/notify/alerts.h"
 #include "control/notify/notify.h"
+
+#define ANNOUNCED_SUBJECT_SIZE 255
 
 struct announcement {
     const char *text; /* not NUL-terminated */
     size_t len;       /* 0 for a node that has announced nothing */
 };
 
+/* Returns true for an active alert about this node that the other nodes cannot observe themselves. */
+bool alert_is_announced(const struct alert *alert);
+/* Returns the subject that the other nodes give such an alert. It names `node`, so that it differs from that of their
+ * own alerts. The result is `out`, or belongs to the alert. */
+const char *announcement_subject(const struct alert *alert, const char *node, char out[ANNOUNCED_SUBJECT_SIZE]);
 /* Appends the announcement of this node, which takes at most NOTIFY_VALUE_MAX bytes. */
 void announcement_write(const struct notify *n, struct buf *out);
 /* Returns true if the announcement has the notifier with this ID. */

@@ -122,6 +122,8 @@ int notify_silence(struct notify *n, const struct notify_silence *s, const struc
  * in *out before the next request. The silence applies even if the event fails. */
 int notify_request_silence(struct notify *n, struct registry *r, const struct silence_request *request,
                            const struct loop_time *t, struct event *out, struct err *e) MUST_CHECK;
+/* Returns true if a silence applies to the service. */
+bool silence_covers_service(const struct notify *n, const char *name);
 /* Gets the active silence at the zero-based `index`. Returns false if the index is out of range. */
 bool notify_silence_at(const struct notify *n, size_t index, struct notify_silence *out);
 

@@ -161,7 +161,6 @@ void notify_delete_state(struct notify *n, struct notify_receiver *from);
 
 /* Returns true if any silence matches the alert's service. */
 bool silence_covers(struct notify *n, const struct alert *alert);
-bool silence_covers_service(const struct notify *n, const char *name);
 /* Returns 0 for a valid service name or a pattern with '*', and otherwise an error with a message in `e`. */
 int notify_check_pattern(const char *service, struct err *e) MUST_CHECK;
 /* Removes expired silences, and then has all alerts evaluated again. The leader also deletes them from the store. */

@@ -9,12 +9,13 @@
 typedef enum http_outcome api_handler(struct http_call *call);
 api_handler api_events; /* events.c */
 api_handler api_services, api_service, api_modify_instance, api_drain_host, api_deregister, api_host, api_overrides,
-    api_set_answer, api_dismiss, api_silence;              /* services.c */
-api_handler api_history, api_queries;                      /* history.c */
-api_handler api_query, api_explain;                        /* query.c */
-api_handler api_targets, api_endpoints;                    /* discovery.c */
-api_handler api_metrics, api_alive, api_ready, api_server; /* status.c */
-extern const struct metric_table service_metrics;          /* status.c */
+    api_set_answer, api_dismiss, api_silence;                    /* services.c */
+api_handler api_history, api_queries;                            /* history.c */
+api_handler api_query, api_explain;                              /* query.c */
+api_handler api_targets, api_endpoints;                          /* discovery.c */
+api_handler api_alive, api_ready, api_server;                    /* status.c */
+api_handler api_metrics;                                         /* metrics.c */
+extern const struct metric_table service_metrics, alert_metrics; /* metrics.c */
 
 /* Returns the context in which objects are rendered for the call's client. */
 struct render_context api_context(const struct http_call *call);

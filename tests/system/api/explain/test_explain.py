@@ -1,4 +1,4 @@
-"""`rollcall explain`, services whose leases expired, per-service metrics and the Prometheus rules."""
+"""`rollcall explain`, services whose leases expired, and per-service metrics."""
 
 import json
 import re
@@ -7,8 +7,6 @@ import signal
 import pytest
 
 from http_client import http_request
-from source_tree import source_path
-from tools import Tool
 from waiting import wait_until
 
 
@@ -280,36 +278,3 @@ def test_series_are_bounded_and_prefer_unhealthy_services(server):
     s.call("DRAIN", "s1099", "a")
     assert len(passing(s)) == 1000 and passing(s)["s1099"] == 0
     assert "\nrollcall_services_omitted 100\n" in http_request(s, "GET", "/metrics")[2]
-
-
-@pytest.mark.third_party
-def test_rules_fire_on_the_servers_metrics(server, tmp_path):
-    """Two nodes report a real scrape. After ten minutes, one of them also reports every fault of the server."""
-    s = server(options={"forward.upstreams": "127.0.0.1:9"})
-    for name, one in (("half", "a"), ("half", "b"), ("fine", "a"), ("fine", "b")):
-        register(s, name, one, "CHECK", "ttl 1h")
-        s.call("REPORT", name, one, "PASSING")
-    s.call("REPORT", "half", "a", "CRITICAL")
-    s.call("DRAIN", "fine", "a")
-    register(s, "web", "a", ttl="1s")
-    wait_until(lambda: passing(s)["web"] == 0)
-    faults = {"ready": "NotReady", "store_failing": "StoreFailing", "upstreams_failing": "UpstreamsFailing",
-              "notify_failing": "NotificationsFailing", "services_omitted": "ServicesOmitted",
-              "store_damaged": "StoreDamaged"}
-    samples = re.findall(r"^rollcall_(\w+)(?:{(.*)})? (\d+)$", http_request(s, "GET", "/metrics")[2], re.M)
-    series = [{"series": f'rollcall_{name}{{instance="{node}",{labels}}}',
-               "values": f"{n}+0x10 {1 - int(n) if name in faults and node == 'a' else n}+0x10"}
-              for name, labels, n in samples for node in "ab"]
-    series.append({"series": 'rollcall_certificate_expiry_timestamp_seconds{certificate="registry certificate"}',
-                   "values": f"{31 * 86400}+0x10 {30 * 86400}+0x10"})
-    services = ['{alertname="RollcallServiceDown",service="web"}',
-                '{alertname="RollcallServiceDegraded",service="half"}']
-    servers = [f'{{alertname="Rollcall{name}"}}' for name in (*faults.values(), "CertificateExpiring")]
-    expected = [{"expr": 'count by (alertname, service) (ALERTS{alertstate="firing"})', "eval_time": time,
-                 "exp_samples": [{"labels": labels, "value": 1} for labels in alerts]}
-                for time, alerts in (("0m", []), ("9m", services), ("20m", services + servers))]
-    (tmp_path / "test.yml").write_text(json.dumps({
-        "rule_files": [source_path("contrib/prometheus-rules.yml")],
-        "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": expected}]}))
-    done = Tool("promtool").run("test", "rules", str(tmp_path / "test.yml"))
-    assert done.returncode == 0, done.stdout

@@ -208,6 +208,19 @@ def fill_series(s):
     yield
 
 
+@saturates("Series of alerts in /metrics")
+def fill_alert_series(s):
+    for token, service, count in ("greedy", "greedy", 1010), ("writer", "payroll", 1):
+        with connect(s, token) as c:
+            pipeline(c, [("REGISTER", service, "10.0.0.2", 80, "ID", i, "CHECK", "ttl 1h initial=passing")
+                         for i in range(count + 1)])
+            pipeline(c, [("REPORT", service, i, "CRITICAL") for i in range(count)])
+    text = http_request(s, "GET", "/metrics", token=secret("admin"))[2]
+    assert "rollcall_alerts_omitted 11\n" in text
+    assert 'severity="warning",service="payroll"' in text
+    yield
+
+
 @saturates("Write queue of SQLite", options={"store.type": "sqlite"})
 def fill_sqlite_queue(s):
     """A token reaches its storage quota long before the queue is full, so this only makes the queue long."""
