@@ -3,6 +3,8 @@ libdns_a_SOURCES = \
 	src/dns/cookie.c \
 	src/dns/cookie.h \
 	src/dns/header.h \
+	src/dns/host_lookup.c \
+	src/dns/host_lookup.h \
 	src/dns/message.c \
 	src/dns/message.h \
 	src/dns/name.c \

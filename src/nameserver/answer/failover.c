@@ -9,6 +9,7 @@
  * Queries without RD never fail over. Clusters query each other without RD, which prevents loops. */
 #include <string.h>
 
+#include "dns/host_lookup.h"
 #include "nameserver/answer/match.h"
 
 #define LABELS_MAX 8 /* Maximum number of labels before the service name, as in all.v1.2.3.web. */
@@ -103,6 +104,8 @@ bool response_try_failover_missing(struct response *resp, const struct snapshot_
 {
     const struct parsed_query *q = resp->q;
     if (!may_fail_over(q, true) || is_peers_name(q, d))
+        return false;
+    if (host_lookup_domain(q->exact) != NULL) /* An agent tests its way to this cluster. */
         return false;
     /* The closest ancestor below the apex that has data decides. */
     size_t at = 0;

@@ -7,6 +7,7 @@
 
 #include "base/hash.h"
 #include "base/xalloc.h"
+#include "dns/host_lookup.h"
 #include "dns/message.h"
 #include "dns/wire.h"
 #include "nameserver/querylog/ranking.h"
@@ -148,6 +149,20 @@ static void read_name(const struct query_entry *entry, struct dns_name *out)
     dns_name_fold_exact(out);
 }
 
+/* A lookalike outside the local domains is logged, or the name would hide any query that leaves the site. */
+static bool is_agents_lookup(const struct querylog *q, const struct dns_name *name)
+{
+    const uint8_t *domain = host_lookup_domain(name->wire);
+    if (domain == NULL)
+        return false;
+    struct dns_name parent = {.len = (uint8_t)(name->wire + name->len - domain)};
+    memcpy(parent.wire, domain, parent.len);
+    for (size_t i = 0; i < q->n_domains; i++)
+        if (dns_name_is_equal(&parent, &q->domains[i]))
+            return true;
+    return false;
+}
+
 void querylog_add(struct querylog *q, const struct query_entry *entry)
 {
     struct dns_name name;
@@ -155,6 +170,8 @@ void querylog_add(struct querylog *q, const struct query_entry *entry)
     if (q->n_readers == 0)
         return;
     read_name(entry, &name);
+    if (is_agents_lookup(q, &name))
+        return;
     LIST_FOR_EACH (struct query_reader, r, &q->readers, link) {
         if (!matches(q, &r->filter, &name))
             continue;

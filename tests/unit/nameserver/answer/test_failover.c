@@ -185,6 +185,7 @@ static void missing_name_fails_over_by_its_form_or_ancestor(void **state)
         {"x.yz.db", 0},
         {"peers", DC3},
         {"peers.db", 0},
+        {"_rollcall-probe-0123456789ab", 0},
         {"peersx.web", DC2},
         {"peers.v1.web", 0},
         {"_raft._tcp.peers.web", 0},

@@ -64,6 +64,15 @@ static void response_is_cached_and_ttl_counts_down(void **state)
     assert_int_equal(send_query("www.example", 0), 0);
 }
 
+static void an_agents_lookup_is_not_cached(void **state)
+{
+    const char *name = "_rollcall-probe-0123456789ab.x";
+    setup(1 << 20, 0);
+    assert_int_equal(send_query(name, 0), 0);
+    upstreams_run(&u, 100);
+    assert_int_equal(send_query(name, 0), 0);
+}
+
 static void different_queries_are_cached_separately(void **state)
 {
     setup(1 << 20, 0);
@@ -374,6 +383,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(response_is_cached_and_ttl_counts_down),
+        TEST(an_agents_lookup_is_not_cached),
         TEST(different_queries_are_cached_separately),
         TEST(negative_ttl_comes_from_soa),
         TEST(uncacheable_responses_are_not_cached),
