@@ -26,6 +26,8 @@ libagent_io_a_SOURCES = \
 	src/agent/io/port_memory.h \
 	src/agent/io/preview.c \
 	src/agent/io/preview.h \
+	src/agent/io/resolver_check.c \
+	src/agent/io/resolver_check.h \
 	src/agent/io/trust.c \
 	src/agent/io/trust.h \
 	src/agent/io/uplink.c \

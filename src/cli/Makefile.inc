@@ -21,6 +21,7 @@ libcli_a_SOURCES = \
 	src/cli/cmd/export.c \
 	src/cli/cmd/flush.c \
 	src/cli/cmd/forget.c \
+	src/cli/cmd/hosts.c \
 	src/cli/cmd/import.c \
 	src/cli/cmd/ls.c \
 	src/cli/cmd/notify.c \
@@ -38,6 +39,7 @@ libcli_a_SOURCES = \
 	src/cli/cmd/table.h \
 	src/cli/cmd/token.c \
 	src/cli/cmd/watch.c \
+	src/cli/doctor/agents.c \
 	src/cli/doctor/balance.c \
 	src/cli/doctor/containers.c \
 	src/cli/doctor/dns_query.c \

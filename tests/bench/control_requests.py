@@ -17,7 +17,8 @@ COMMANDS = (
     "ALERTS", "ALERTS DISMISS web",
     "SILENCE web 1h", "SILENCE", "PING", "AUTH token", "HELLO 3", "INFO", "HELP", "QUIT", "ECHO x", "RESET",
     "CLIENT ID", "SELECT 0", "CONFIG GET *", "COMMAND DOCS", "NODE 1 n2 token", "PEER 1 RENEW web i0", "FLUSH",
-    "SHARED", "AGENT qblyb9kf", "FORGET n2", "TOKEN LIST", "TOKEN CLIENTS", "HEARTBEAT h1")
+    "SHARED", "AGENT qblyb9kf", "FORGET n2", "TOKEN LIST", "TOKEN CLIENTS", "HEARTBEAT h1",
+    "HOSTINFO h1 app1 10.0.0.1 2.1.0 fresh", "HOSTS")
 
 # These make the publisher build responses, which it then keeps up to date. They run after the other requests.
 LAST_COMMANDS = ("PICK web", "PICK web TAG blue", "EXPLAIN web")
@@ -32,7 +33,7 @@ READS = (
     "/v1/agent/health/service/name/web", "/v1/agent/health/service/id/web:i0", "/v1/agent/self", "/v1/agent/members",
     "/v1/status/leader", "/v1/status/peers", "/v1/kv/key", "/v1/kv/", "/v1/events", "/v1/events?last=100000",
     "/v1/services", "/v1/services/web", "/v1/host-instances/10.0.0.1", "/v1/overrides", "/v1/history?count=1000",
-    "/v1/queries?name=*", "/v1/server", "/v1/prometheus",
+    "/v1/queries?name=*", "/v1/hosts", "/v1/server", "/v1/prometheus",
     "/v1/prometheus/web", "/metrics", "/healthz", "/readyz", "/", "/page/index.html", "/v1/openapi.json")
 
 WRITES = (

@@ -40,6 +40,7 @@ struct agent {
     struct directory *directory;
     struct container_source *containers;
     struct uplink *uplink;
+    struct resolver_check resolver_check;
     ev_prepare before_wait;
     ev_signal on_term, on_int, on_hup;
     bool has_facts, has_new_facts;
@@ -97,6 +98,11 @@ static void on_facts(void *arg, const struct agent_facts *facts)
     if (a->containers != NULL)
         containers_set_host_address(a->containers, facts->own.text, facts->own.is_configured);
     a->has_facts = a->has_new_facts = true;
+}
+
+static void on_lookup(void *arg, struct lookup_result result)
+{
+    uplink_set_lookup(((struct agent *)arg)->uplink, result);
 }
 
 /* Ends each iteration, so that all of its changes reach the uplink as one manifest. */
@@ -202,9 +208,11 @@ static void raise_file_limit(void)
 
 static int serve(struct agent *a)
 {
+    const char *host_name = node_name_is_valid(a->full_host_name) ? a->full_host_name : "localhost";
     const struct uplink_options o = {.loop = a->loop,
                                      .settings = &a->cli.settings,
                                      .client_options = &a->cli.client,
+                                     .host_name = host_name,
                                      .address = a->options.address,
                                      .state_path = getenv("STATE_DIRECTORY"),
                                      .on_facts = on_facts,
@@ -222,8 +230,11 @@ static int serve(struct agent *a)
     ev_prepare_init(&a->before_wait, before_wait);
     a->before_wait.data = a;
     ev_prepare_start(a->loop, &a->before_wait);
+    a->resolver_check = (struct resolver_check){.on_result = on_lookup, .arg = a};
+    resolver_check_start(&a->resolver_check, a->loop);
     sd_notify_send("READY=1"); /* A server that is down must not delay the host's boot. */
     ev_run(a->loop, 0);
+    resolver_check_stop(&a->resolver_check);
     sd_notify_send("STOPPING=1");
     if (a->failure.code != 0) {
         uplink_stop(a->uplink, false);

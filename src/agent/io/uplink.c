@@ -1,6 +1,8 @@
 /* The thread connects, updates the facts, waits for a manifest that is based on them, and syncs the lease client: for
  * each new manifest, and whenever a renewal or a retry is due. Each new connection reads client.conf, the token and the
  * CA again, so all can be replaced. */
+#include "config.h"
+
 #include "agent/io/uplink.h"
 
 #include <errno.h>
@@ -12,17 +14,21 @@
 #include <unistd.h>
 
 #include "agent/io/leases.h"
+#include "base/array.h"
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "platform/sys/thread.h"
 
-#define SHARED_POLL_MS 200 /* how often to ask whether the server still loads the files that are left to it */
+#define REPORT_MS      20000 /* how often an unchanged report is repeated */
+#define SHARED_POLL_MS 200   /* how often to ask whether the server still loads the files that are left to it */
 
 /* What the event loop has for the thread. */
 struct uplink_inbox {
     struct manifest *manifest; /* NULL if there is no new one */
     unsigned facts_version;    /* on which the latest manifest is based */
+    struct lookup_result lookup;
     bool shares_files, must_reload, must_stop, must_leave;
 };
 
@@ -48,6 +54,12 @@ struct uplink {
     bool has_news;                 /* No round has run since the manifest arrived. */
     bool is_working;               /* The last round succeeded. */
     char reason[ERR_TEXT_MAX];     /* the last failure that was logged */
+
+    /* The host's report. */
+    uint64_t connected_ms, report_ms;      /* when the connection was opened; when the report is due again */
+    enum lookup_state reported;            /* in the last one */
+    char name_holder[IP_ADDRESS_TEXT_MAX]; /* from the last reply, or "" */
+    bool is_report_refused;
 };
 
 /* ── the thread ── */
@@ -148,6 +160,8 @@ static int open_connection(struct uplink *u, struct err *e)
     int rc = lease_client_open(u->server, e);
     if (rc != 0)
         return rc;
+    u->connected_ms = clock_mono_ms();
+    u->report_ms = 0;
     return facts_update(&u->facts, u->options.address, &u->server->client, e);
 }
 
@@ -161,6 +175,68 @@ static int poll_facts(struct uplink *u, struct err *e)
     return own_address_update(&u->facts.own, &u->server->client, true, e);
 }
 
+/* A failure from before this connection may only mean that the server was down, which is no news to it. */
+static enum lookup_state lookup_to_report(const struct uplink *u)
+{
+    const struct lookup_result *lookup = &u->taken.lookup;
+    if (lookup->state == LOOKUP_FAILING && lookup->started_ms < u->connected_ms)
+        return LOOKUP_UNKNOWN;
+    return lookup->state;
+}
+
+static void log_report_reply(struct uplink *u, const struct reply *r)
+{
+    if (r->type == REPLY_ERROR) {
+        if (!u->is_report_refused && !reply_is_unavailable(r))
+            log_event(LOG_LEVEL_WARN, "report_rejected", "reason", r->text, "impact",
+                      "the servers know neither this host's version nor the state of its resolver", NULL);
+        u->is_report_refused = !reply_is_unavailable(r);
+        return;
+    }
+    const char *holder = reply_text(r, "");
+    if (holder[0] != '\0' && strcmp(holder, u->name_holder) != 0)
+        log_event(LOG_LEVEL_WARN, "host_name_taken", "name", u->options.host_name, "holder", holder, "impact",
+                  "this host has no name in DNS, and takes it whenever the other is away", "remedy",
+                  "rename one of them, and restart its agent", NULL);
+    CSTR_COPY(u->name_holder, holder);
+    u->is_report_refused = false;
+}
+
+/* Sends the host's report if it is due. Call it just after a renewal, so that it delays none. The server replies
+ * without waiting for its store. */
+static int report_host(struct uplink *u, struct err *e)
+{
+    struct client *c = &u->server->client;
+    enum lookup_state lookup = lookup_to_report(u);
+    if (u->options.host_name == NULL || (lookup == u->reported && clock_mono_ms() < u->report_ms))
+        return 0;
+    u->reported = lookup;
+    u->report_ms = clock_mono_ms() + REPORT_MS;
+    if (!client_may_use(c, FEATURE_HOST_REPORTS))
+        return 0;
+    char address[NODE_NAME_MAX + 1];
+    CSTR_COPY_UNTIL(address, u->facts.own.text, ",");
+    const char *const argv[] = {"HOSTINFO",      u->leases.manifest->suffix, u->options.host_name, address,
+                                PACKAGE_VERSION, lookup_state_name(lookup)};
+    struct reply r;
+    int rc = client_call(c, argv, ARRAY_LEN(argv), &r, e);
+    if (rc != 0)
+        return rc;
+    log_report_reply(u, &r);
+    reply_fini(&r);
+    return 0;
+}
+
+/* Keeps a host that is shut down from being listed, and ends its alert. */
+static void withdraw_report(struct uplink *u)
+{
+    struct client *c = &u->server->client;
+    const char *const argv[] = {"HOSTINFO", u->leases.manifest->suffix, "GONE"};
+    struct reply r;
+    if (client_may_use(c, FEATURE_HOST_REPORTS) && client_call(c, argv, ARRAY_LEN(argv), &r, NULL) == 0)
+        reply_fini(&r);
+}
+
 static int sync_leases(struct uplink *u, bool is_renewal, struct err *e)
 {
     u->has_news = false;
@@ -171,6 +247,8 @@ static int sync_leases(struct uplink *u, bool is_renewal, struct err *e)
         note_success(u);
     if (u->server->has_refusal && has_new_token(u)) /* The new token may have the missing right. */
         reconnect_at(u, 0);
+    else if (is_renewal)
+        return report_host(u, e);
     return 0;
 }
 
@@ -237,6 +315,8 @@ static void leave(struct uplink *u)
     u->server->timeout_ms = LEASE_EXIT_TIMEOUT_MS;
     if (lease_client_sync_now(u->server, &e) != 0)
         log_event(LOG_LEVEL_WARN, "server_failed", "reason", e.text, "impact", "the leases are left to expire", NULL);
+    else
+        withdraw_report(u);
 }
 
 static void *run_thread(void *self)
@@ -281,6 +361,13 @@ void uplink_submit(struct uplink *u, struct manifest *m, bool shares_files)
     u->inbox.facts_version = u->delivered_version;
     u->inbox.shares_files = shares_files;
     unlock_and_wake(u);
+}
+
+void uplink_set_lookup(struct uplink *u, struct lookup_result result)
+{
+    pthread_mutex_lock(&u->lock);
+    u->inbox.lookup = result;
+    pthread_mutex_unlock(&u->lock);
 }
 
 void uplink_reload(struct uplink *u)

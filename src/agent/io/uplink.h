@@ -11,6 +11,7 @@
 #include <ev.h>
 
 #include "agent/io/facts.h"
+#include "agent/io/resolver_check.h"
 #include "agent/manifest.h"
 #include "client/settings.h"
 
@@ -20,6 +21,7 @@ struct uplink_options {
     struct ev_loop *loop;
     struct client_settings *settings; /* Only the uplink may use them until uplink_stop returns. */
     const struct client_options *client_options;
+    const char *host_name;  /* borrowed; for the host's report, which is not sent if this is NULL */
     const char *address;    /* borrowed; the host's address, or NULL to find it */
     const char *state_path; /* borrowed; see port_memory.h */
     /* Called after the first connection and whenever the facts change. Nothing is sent until the next uplink_submit. */
@@ -31,6 +33,8 @@ struct uplink_options {
 int uplink_start(const struct uplink_options *o, struct uplink **out, struct err *e) MUST_CHECK;
 /* Hands over a manifest. With `shares_files`, the agent leaves files to the server, which is then watched closely. */
 void uplink_submit(struct uplink *u, struct manifest *m, bool shares_files);
+/* Hands over the result of a lookup, which is reported after the next renewal. */
+void uplink_set_lookup(struct uplink *u, struct lookup_result result);
 /* Reads client.conf, the token and the CA again, and reconnects. */
 void uplink_reload(struct uplink *u);
 /* Ends the thread and frees the uplink. With `must_leave`, first tries to deregister everything. Accepts NULL. */

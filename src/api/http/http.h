@@ -178,6 +178,7 @@ struct http_server {
     struct http_cache *cache;
     uint64_t catalog_revision, removal_revision; /* last TOPIC_CATALOG change; last removal of a service */
     const struct alert_tracker *alert_events;    /* alert events for /v1/history */
+    const struct host_reports *host_reports;     /* may be NULL */
     struct notify *notify;                       /* for the silences; may be NULL */
     struct querylog *querylog;
     struct answer_reader *reader; /* answers DNS queries for /v1/query on this thread; may be NULL */

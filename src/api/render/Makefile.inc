@@ -6,6 +6,7 @@ librender_a_SOURCES = \
 	src/api/render/change_cursor.h \
 	src/api/render/event_cursor.c \
 	src/api/render/event_cursor.h \
+	src/api/render/host.c \
 	src/api/render/instance.c \
 	src/api/render/node.c \
 	src/api/render/render.h \

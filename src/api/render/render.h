@@ -15,6 +15,7 @@
 struct alert;
 struct alert_tracker;
 struct config_virtual;
+struct host_reports;
 struct notify;
 
 /* The server's state, and the client to which it is shown. All pointers are borrowed. */
@@ -24,8 +25,9 @@ struct render_context {
     const struct host_instances *host_instances; /* NULL if host names are not resolved */
     const struct changelog *changelog;
     const struct alert_tracker *alerts;
-    const struct notify *notify;   /* may be NULL */
-    const struct node_list *nodes; /* NULL on a standalone server */
+    const struct host_reports *host_reports; /* may be NULL */
+    const struct notify *notify;             /* may be NULL */
+    const struct node_list *nodes;           /* NULL on a standalone server */
     const struct loop_time *time;
     const struct access_client *client;
     bool wants_secrets; /* checks are shown without redaction, if the client is an admin */
@@ -79,6 +81,11 @@ void render_present(struct writer *w, const struct render_context *context, cons
 /* Writes a change that a client requested as an entry of the audit trail. `number` is the position from which a client
  * can resume; see event_cursor_number. */
 void render_audit(struct writer *w, const struct change *c, uint64_t number);
+
+/* ── host.c ── */
+
+/* Writes an array of the hosts with an agent. A client that may not read all services gets those of its own token. */
+void render_hosts(struct writer *w, const struct render_context *context);
 
 /* ── node.c ── */
 

@@ -6,6 +6,7 @@ libresp_a_SOURCES = \
 	src/api/resp/command_events.c \
 	src/api/resp/command_flush.c \
 	src/api/resp/command_help.c \
+	src/api/resp/command_hosts.c \
 	src/api/resp/command_node.c \
 	src/api/resp/command_notify.c \
 	src/api/resp/command_private.h \

@@ -81,6 +81,7 @@ struct command_server {
     const struct host_instances *host_instances; /* NULL if host names are not resolved */
     const struct changelog *changelog;
     const struct alert_tracker *alerts;
+    struct host_reports *host_reports; /* may be NULL */
     struct querylog *querylog;
     struct notify *notify;
     const struct registry_options *options; /* limits on lease durations and instance spec sizes */

@@ -26,6 +26,9 @@ command_handler command_ping, command_echo, command_auth, command_hello, command
     command_quit;
 /* command_node.c: commands between and about cluster nodes */
 command_handler command_node, command_peer, command_forget;
+/* command_hosts.c */
+command_handler command_hostinfo, command_hosts;
+void command_expect_report(const struct command_call *call); /* for AGENT; see host_reports_expect */
 /* command_notify.c */
 command_handler command_notify;
 /* command_shared.c */
@@ -71,6 +74,13 @@ bool command_parse_number(const struct resp_arg *a, uint64_t *out);
 static inline const struct node_list *command_nodes_of(const struct command_call *call)
 {
     return call->server->cluster != NULL ? call->server->cluster->nodes : NULL;
+}
+
+/* Returns the client's host, as in the attribute KEEPER. */
+static inline const char *command_client_host(const struct command_call *call)
+{
+    const struct access_client *client = &call->client->access;
+    return client->is_local ? nodes_own_host(command_nodes_of(call)) : client->address;
 }
 
 #endif

@@ -140,9 +140,7 @@ static bool names_external_node(const struct spec_input *in)
 /* Formats the client's TOKEN@HOST, and returns `out`. */
 static const char *own_host(const struct command_call *call, char out[KEEPER_MAX + 1])
 {
-    const struct access_client *client = &call->client->access;
-    const char *host = client->is_local ? nodes_own_host(command_nodes_of(call)) : client->address;
-    snprintf(out, KEEPER_MAX + 1, "%s@%s", access_name(client), host);
+    snprintf(out, KEEPER_MAX + 1, "%s@%s", access_name(&call->client->access), command_client_host(call));
     return out;
 }
 
@@ -378,6 +376,7 @@ enum command_outcome command_agent(struct command_call *call)
 
     if (instance_id_check(call->argv[1].text, &e) != 0)
         return command_fail_err(call, &e);
+    command_expect_report(call);
     return command_start_listing(call, listing_of_agent(&context, call->argv[1].text));
 }
 

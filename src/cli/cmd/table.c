@@ -175,6 +175,15 @@ const struct cli_command cli_commands[] = {
         .run = cli_cmd_status,
     },
     {
+        .name = "hosts",
+        .usage = "",
+        .summary = "list the hosts that run an agent, with their versions and problems",
+        .details = "RESOLVER is `fresh` if a lookup through the host's own resolv.conf reaches a server, `failing` or\n"
+                   "`bypassed` if it does not, and `off` without `rollcall resolver enable`.\n",
+        .example = "--json",
+        .run = cli_cmd_hosts,
+    },
+    {
         .name = "flush",
         .usage = "[NAME]",
         .summary = "remove the responses that the server has cached from its upstreams",

@@ -42,6 +42,7 @@ int cli_cmd_status(struct cli *cli, struct args *a);
 int cli_cmd_flush(struct cli *cli, struct args *a);
 /* Tells the cluster that a node is gone on purpose, or is about to go. */
 int cli_cmd_forget(struct cli *cli, struct args *a);
+int cli_cmd_hosts(struct cli *cli, struct args *a);
 /* Writes the registry in the chosen format, once or, with --watch, after every change. */
 int cli_cmd_export(struct cli *cli, struct args *a);
 /* Registers the instances of a service file or, with --dry-run, only validates the file. */

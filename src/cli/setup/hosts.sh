@@ -109,9 +109,36 @@ add_last_heard() { # HEARD_HOSTS
         }' <(echo "$1") -
 }
 
+# Prints NAME CLIENT VERSION RESOLVER for each agent with a host's token. A server of release 2.0 knows of none.
+list_agents() {
+    as_admin hosts --json 2>/dev/null | jq -r '.[] | select(.token | startswith("host-"))
+        | "\(.token | ltrimstr("host-") | split(".")[0]) \(.client) \(.version // "-") \(.resolver)"' || :
+}
+
+# Prints NAME VERSION for each node that responds.
+list_node_versions() {
+    local node at node_state
+    while read -r node at node_state; do
+        [[ $at != - && $node_state != down ]] || continue
+        ask "$(endpoint "$at" "$registry_port")" admin --timeout 2s status server --json 2>/dev/null |
+            jq -r --arg node "$node" '"\($node) \(.server.rollcall_version)"' || :
+    done < <(list_nodes)
+}
+
+# Adds VERSION and RESOLVER to the output of add_last_heard. The version of a server or a node is that of rollcalld.
+add_reports() {
+    awk '
+        FILENAME == ARGV[1] { node_version[$1] = $2; next }
+        FILENAME == ARGV[2] { report[$1, $2] = $3 " " $4; resolver[$1] = $4; next }
+        $2 == "host" { print $0, (($1, $3) in report ? report[$1, $3] : "- -"); next }
+        { print $0, ($1 in node_version ? node_version[$1] : "-"), ($1 in resolver ? resolver[$1] : "-") }
+    ' <(list_node_versions) <(list_agents) -
+}
+
 print_hosts_as_json() {
     jq -c -n -R '[inputs | split(" ") | map(if . == "-" then null else . end)
-        | {name: .[0], role: .[1], address: .[2], state: .[3], idle_s: (.[4] | if . then tonumber else . end)}]'
+        | {name: .[0], role: .[1], address: .[2], state: .[3], idle_s: (.[4] | if . then tonumber else . end),
+           version: .[5], resolver: .[6]}]'
 }
 
 print_hosts() {
@@ -122,21 +149,25 @@ print_hosts() {
             if (s < 7200) return int(s / 60) "m ago"
             return int(s / 3600) "h ago"
         }
-        BEGIN { format = "%-20s %-7s %-16s %-9s %s\n"; printf format, "NAME", "ROLE", "ADDRESS", "STATE", "HEARD" }
-        { printf format, $1, $2, $3, $4, ago($5) }'
+        BEGIN {
+            format = "%-20s %-7s %-16s %-9s %-9s %-8s %s\n"
+            printf format, "NAME", "ROLE", "ADDRESS", "STATE", "HEARD", "VERSION", "RESOLVER"
+        }
+        { printf format, $1, $2, $3, $4, ago($5), $6, $7 }'
 }
 
 command_list() {
     local hosts heard
     check_operands 0 0
+    has_identity || exec rollcall hosts ${is_json:+--json} # A standalone server has only agents to list.
     is_dry_run=yes # It needs no lock.
     begin_on_server
     hosts=$(list_hosts)
     heard=$(list_heard_hosts)
     if [ -n "$is_json" ]; then
-        add_last_heard "$heard" <<<"$hosts" | print_hosts_as_json
+        add_last_heard "$heard" <<<"$hosts" | add_reports | print_hosts_as_json
     else
-        add_last_heard "$heard" <<<"$hosts" | print_hosts
+        add_last_heard "$heard" <<<"$hosts" | add_reports | print_hosts
     fi
 }
 

@@ -18,7 +18,7 @@ cluster: set up a cluster with TLS and tokens, and add or remove its hosts. Run 
   ca add|switch|retire          replace the CA and the tokens of all hosts in three stages
   restore [SNAPSHOT]            make this the only server, with an etcd snapshot or its own data
   refresh [ADDRESS]             update this host's list of servers now; a timer does this every minute
-  list                          list the hosts, and when each was last heard
+  list                          list the hosts, with their versions and when each was last heard
   etcdctl ARGUMENT...           run etcdctl against this server's member
 
 options:

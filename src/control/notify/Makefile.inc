@@ -20,6 +20,8 @@ libnotify_a_SOURCES = \
 	src/control/notify/history.c \
 	src/control/notify/history.h \
 	src/control/notify/host_alert.c \
+	src/control/notify/host_reports.c \
+	src/control/notify/host_reports.h \
 	src/control/notify/judge.c \
 	src/control/notify/message.c \
 	src/control/notify/message.h \

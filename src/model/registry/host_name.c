@@ -181,6 +181,24 @@ const char *registry_host_name(const struct registry *r, const struct instance_s
     return poses_as_server(r, &c) || is_taken(r, &c, CLAIM_NAME) ? NULL : name;
 }
 
+const char *registry_name_holder(const struct registry *r, const char *name, const char *address, const char *source)
+{
+    struct host_claim c = {.rank = 0};
+    bool could_claim = node_name_is_valid(name) && !host_is_loopback(name) && !host_is_loopback(address);
+    if (!could_claim || !read_address(address, &c))
+        return NULL;
+    label_fold(name, c.parts[CLAIM_NAME].text);
+    CSTR_COPY(c.source, source);
+    const struct host_claim *holder = find_holder(r, CLAIM_NAME, c.parts[CLAIM_NAME].text);
+    if (holder == NULL)
+        return r->nodes == NULL && poses_as_server(r, &c) ? "the server" : NULL;
+    bool is_same_machine = holder == r->hosts.own_files.claim && host_is_loopback(source);
+    bool is_same_address = strcmp(holder->parts[CLAIM_ADDRESS].text, c.parts[CLAIM_ADDRESS].text) == 0;
+    if (holder->n_alive == 0 || is_same_machine || is_same_address)
+        return NULL;
+    return holder->parts[CLAIM_ADDRESS].text;
+}
+
 bool registry_admit_claim(const struct registry *r, const struct instance_spec *d, bool is_address_used, uint32_t *rank)
 {
     struct host_claim c;

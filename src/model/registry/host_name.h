@@ -29,6 +29,9 @@ struct host_claim {
 const struct host_claim *registry_named_host(const struct registry *r, enum claim_key key, const char *text);
 /* Returns the HOST_NAME of any instance, even a former one, or NULL if it has none or the name is another host's. */
 const char *registry_host_name(const struct registry *r, const struct instance_spec *d);
+/* Returns the address of a live host that has `name`, if that is not `address`, or else NULL. It is "the server" for a
+ * standalone server that claims no address. `source` is the client_host.address of the host that asks. */
+const char *registry_name_holder(const struct registry *r, const char *name, const char *address, const char *source);
 /* Returns whether a token other than that of `d`, which may be NULL, was invited under the name. */
 bool registry_name_is_reserved(const struct registry *r, const char *name, const struct instance_spec *d);
 /* Returns whether the claim of a new registration may be stored, and sets its rank, which puts it behind its rivals.

@@ -104,6 +104,7 @@ static void start_agent(struct host *h)
     const struct directory_options files = {.path = h->options.services, .host_name = name};
     h->directory = directory_start(h->loop, h->inventory, &files);
     const struct uplink_options uplink = {.loop = h->loop,
+                                          .host_name = name,
                                           .settings = &h->cli.settings,
                                           .client_options = &h->cli.client,
                                           .on_facts = on_facts,

@@ -25,7 +25,7 @@ static const char *const register_options[] = {
 };
 static const char *const commands[] = {
     "REPORT '$' '^' PASSING", "REPORT '$' '^' CRITICAL '<'", "REPORT '$' '^' WARNING '%' CHECK #",
-    "RENEW '$' '^'", "HEARTBEAT '%' MACHINE #",
+    "RENEW '$' '^'", "HEARTBEAT '%' MACHINE #", "HOSTINFO '%' '%' & '%' failing", "HOSTINFO '%' GONE", "HOSTS",
     "DRAIN '$' '^'", "DRAIN '$' '^' OFF", "DRAIN '$' '^' HOLDER '%'",
     "DEREGISTER '$' '^'", "DEREGISTER '$' '^' CRASHED", "DEREGISTER '$' '^' HOLD 1h",
     "OVERRIDE '$' '^' WEIGHT # PRIORITY # FORCE", "OVERRIDE '$' ANSWER balanced FORCE", "OVERRIDE '$' ANSWER one",

@@ -6,6 +6,7 @@
 
 #include "base/must.h"
 #include "api/resp/listing.h"
+#include "control/notify/host_reports.h"
 #include "nameserver/publish/publish.h"
 
 #define STEP_MS        100
@@ -129,6 +130,8 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
     w->alert_events = alert_tracker_new(PROTOCOL_FIXTURE_HISTORY, 1, w->registry);
     list_init(&w->querylog.readers);
     w->notify = notify_new(&notify_callbacks, w->alert_events, "test");
+    w->host_reports = host_reports_new(
+        &(struct host_reports_deps){.registry = w->registry, .tracker = w->alert_events, .time = &w->time});
     struct core_deps deps = {.registry = w->registry,
                              .publisher = w->publisher,
                              .health = w->health,
@@ -145,6 +148,7 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
                                         .host_instances = w->host_instances,
                                         .changelog = w->changelog,
                                         .alerts = w->alert_events,
+                                        .host_reports = w->host_reports,
                                         .querylog = &w->querylog,
                                         .notify = w->notify,
                                         .options = &w->options,
@@ -164,6 +168,7 @@ void protocol_fixture_fini(struct protocol_fixture *w)
     disconnect_client(w);
     core_tick(w->core, &w->time);
     core_free(w->core);
+    host_reports_free(w->host_reports);
     notify_free(w->notify);
     alert_tracker_free(w->alert_events);
     querylog_expire(&w->querylog, UINT64_MAX);

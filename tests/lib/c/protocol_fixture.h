@@ -24,6 +24,7 @@ struct protocol_fixture {
     struct host_cache *host_cache; /* Host names stay unresolved unless the test supplies their addresses. */
     struct host_instances *host_instances;
     struct changelog *changelog;
+    struct host_reports *host_reports;
     struct alert_tracker *alert_events;
     struct querylog querylog;
     struct notify *notify;

@@ -51,7 +51,7 @@ for target in default sysinit basic multi-user shutdown; do
 done
 printf 'Wants=sysinit.target multi-user.target\nAfter=sysinit.target\n' >>$units/default.target
 printf '[Service]\nStandardOutput=append:/run/services.log\n' >/etc/systemd/system/service.d/log.conf
-install -D -t /usr/local/bin /mnt/rollcall{,-resolver}
+install -D -t /usr/local/bin /mnt/rollcall{,-resolver,-agent}
 for program in $(sed -n 's/^ExecStart=\([^ ]*\).*/\1/p' $units/rollcall{d,-relay}.service); do
     install -D "/mnt/${program##*/}" "$program"
 done

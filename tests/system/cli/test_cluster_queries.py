@@ -58,6 +58,7 @@ def test_list_omits_departed_hosts_but_no_name(server, tmp_path):
     heard += [f"batch 10.2.0.1 {2 * day}", f"batch 10.2.0.2 {day}", f"a 10.0.0.1 {day}"]
     (tmp_path / "heard").write_text("\n".join(heard))
     done = evaluate(server(), f"""
+        has_identity() {{ :; }}
         begin_on_server() {{ :; }}
         list_hosts() {{ printf '%s\\n' 'a server 10.0.0.1 down' {{batch,unused,web}}' host - -'; }}
         list_clients() {{ cat {tmp_path}/heard; }}

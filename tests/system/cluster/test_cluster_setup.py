@@ -405,7 +405,10 @@ def test_hosts_join_and_leave(boot):
     listed = [host for host in b.hosts() if host["name"] == "web"]
     assert [host["address"] for host in listed] == [web1.address, web2.address]
     assert all(host["idle_s"] < 60 for host in listed)
-    assert re.search(rf"^web +host +{web2.address} +- +\d+s ago$", a.run("rollcall cluster list").stdout, re.MULTILINE)
+    version = a.run("rollcall --version").stdout.split()[1]
+    wait_until(lambda: {(host["version"], host["resolver"]) for host in b.hosts()} == {(version, "off")})
+    assert re.search(rf"^web +host +{web2.address} +- +\d+s ago +{version} +off$",
+                     a.run("rollcall cluster list").stdout, re.MULTILINE)
 
     # Further invitations leave the running hosts alone, unless they take rights away.
     b.run("rollcall cluster invite --host web --write web,db")

@@ -92,6 +92,23 @@ def test_reverse_names_of_hosts_wait_for_the_last_node(mixed, programs):
     wait_until(lambda: reverse_names() == {"app.node.service.local."})
 
 
+@pytest.mark.soak
+def test_reports_of_hosts_wait_for_the_last_node_and_let_it_go_back(mixed, programs, start_agent, tmp_path):
+    def versions():
+        return [pairs(host)["version"] for host in mixed["new"].call("HOSTS")]
+
+    (tmp_path / "services.d").mkdir(mode=0o755)
+    (tmp_path / "services.d/web.json").write_text('{"service": {"name": "web"}}')
+    (tmp_path / "services.d/web.json").chmod(0o644)
+    start_agent(mixed["new"])
+    wait_until(lambda: versions() == [None])
+    for release, is_reported in ("new", True), ("old", False):
+        mixed["old"].use_programs(programs[release])
+        mixed["old"].restart()
+        wait_until(lambda: (versions() not in ([None], ["<2.1"])) == is_reported)
+    assert_nothing_was_rejected(mixed.values())
+
+
 def follow_leases_and_reports(owner, other, service):
     both = [owner, other]
     owner.call("REGISTER", service, STEADY, 80)

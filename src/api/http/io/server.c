@@ -264,6 +264,7 @@ int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct er
         .catalog_revision = revision,
         .removal_revision = revision,
         .alert_events = deps->alerting->tracker,
+        .host_reports = deps->alerting->host_reports,
         .querylog = deps->querylog,
         .reader = deps->reader,
         .notify = deps->alerting->notify,

@@ -13,7 +13,7 @@ api_handler api_services, api_service, api_modify_instance, api_drain_host, api_
 api_handler api_history, api_queries;                            /* history.c */
 api_handler api_query, api_explain;                              /* query.c */
 api_handler api_targets, api_endpoints;                          /* discovery.c */
-api_handler api_alive, api_ready, api_server;                    /* status.c */
+api_handler api_alive, api_ready, api_server, api_hosts;         /* status.c */
 api_handler api_metrics;                                         /* metrics.c */
 extern const struct metric_table service_metrics, alert_metrics; /* metrics.c */
 

@@ -14,6 +14,8 @@ const struct http_route http_api_routes[] = {
      .help = "Overrides a service's answer mode, or removes that override (reset=yes)."},
     {HTTP_PUT, "/v1/instances/:service/:id", RIGHT_WRITE, api_modify_instance, .query = "drain weight priority reset",
      .returns = "WriteResult", .help = "Drains an instance (drain=yes or no), or overrides its weight and priority."},
+    {HTTP_GET, "/v1/hosts", RIGHT_ANY, api_hosts, .returns = "array of Host",
+     .help = "Lists the hosts that run an agent, like HOSTS in rollcall-protocol(7)."},
     {HTTP_PUT, "/v1/hosts/:host", RIGHT_CUSTOM, api_drain_host, .query = "drain reason", .returns = "WriteResult",
      .help = "Drains a host (drain=yes or no)."},
     {HTTP_GET, "/v1/host-instances/:host", RIGHT_ANY, api_host, .returns = "array of HostInstance",

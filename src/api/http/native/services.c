@@ -18,6 +18,7 @@ struct render_context api_context(const struct http_call *call)
                                    .host_instances = s->deps->host_instances,
                                    .changelog = s->deps->changelog,
                                    .alerts = s->alert_events,
+                                   .host_reports = s->host_reports,
                                    .notify = s->notify,
                                    .nodes = s->nodes,
                                    .time = s->time,

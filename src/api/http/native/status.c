@@ -35,6 +35,16 @@ static void write_domains(struct writer *w, const struct publisher *p)
     writer_close_array(w);
 }
 
+enum http_outcome api_hosts(struct http_call *call)
+{
+    const struct render_context context = api_context(call);
+    struct json j;
+    api_begin(call, &j);
+    struct writer w = writer_json(&j);
+    render_hosts(&w, &context);
+    return HTTP_RESPONDED;
+}
+
 #define ALERTS_LISTED 100
 
 enum http_outcome api_server(struct http_call *call)

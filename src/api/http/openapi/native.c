@@ -135,6 +135,14 @@ const struct api_type api_native_types[] = {
         {"served registered expected", "integer", NULL},
         {"answered_by", "map of integer", "The percentage of clients that each region serves."})},
     {"Override", "An override of a service or an instance, or the drain of a host.", .shared = override},
+    {"Host", "A host that runs an agent.", .members = API_MEMBERS(
+        {"name address", "string", NULL},
+        {"version", "null or string", "That of the agent, or <2.1. It is null while a node is older than 2.1."},
+        {"resolver", "one of fresh failing bypassed off unknown", "The result of a lookup through its resolv.conf."},
+        {"resolver_fault", "null or string", "The same for people, if it is a fault."},
+        {"name_holder", "null or string", "The address of another host that has this one's name."},
+        {"agent", "string", "The suffix of the agent's IDs."},
+        {"token client", "string", NULL})},
     {"WriteResult", .members = API_MEMBERS(
         {"safe_s", "optional integer", "After a drain: the seconds until it is safe to stop."},
         {"removed", "optional boolean", "Otherwise: whether the request removed something."})},

@@ -5,6 +5,7 @@ import {act, find_instances, get} from "./net.js"
 
 const ROWS_MAX = 300
 const POLL_MS = 2000
+const REPORTS_MAX_AGE_MS = 10000 // a fleet has thousands
 
 const {compare} = new Intl.Collator("en", {numeric: true})
 const drawn = new Map() // by list; redrawing an unchanged list would lose the keyboard focus
@@ -51,8 +52,14 @@ function host_row({name, instances, drained}) {
     h("button", {type: "button", "aria-label": `${verb} ${name}`, onclick: () => action(name)}, verb))
 }
 
-function agent_row({name, instances}) {
-  return h("li", {}, h("code", {}, name), h("span", {}, ...instances.map((i) => instance_link(i, agent_of(i).origin))))
+function report_notes({address, version, resolver, resolver_fault, name_holder}) {
+  const facts = [address, `version ${version ?? "unknown"}`, `resolver ${resolver}`].join(", ")
+  const problems = [resolver_fault, name_holder && `${name_holder} has the same name`].filter(Boolean)
+  return [h("small", {}, facts), ...problems.map((text) => h("b", {}, text))]
+}
+
+function agent_row({name, instances, report}) {
+  return h("li", {}, h("code", {}, name), h("span", {}, ...(report ? report_notes(report) : []), ...instances.map((i) => instance_link(i, agent_of(i).origin))))
 }
 
 // Returns the group with this key, which is created if necessary.
@@ -69,17 +76,28 @@ function draw_list(list, groups, row, noun) {
   return plural(groups.size, noun) + (groups.size > ROWS_MAX ? `, ${ROWS_MAX} shown` : "")
 }
 
+let reports = {list: [], until: 0}
+
+async function get_reports() {
+  if (performance.now() >= reports.until) reports = {list: await get("/v1/hosts"), until: performance.now() + REPORTS_MAX_AGE_MS}
+  return reports.list
+}
+
 export async function refresh() {
   if ($("hosts").hidden || document.hidden) return
   try {
     const search = $("find-host").value.trim()
-    const [{instances, is_partial}, overrides] = await Promise.all([find_instances(search), get("/v1/overrides")])
+    const [{instances, is_partial}, overrides, reported] = await Promise.all([find_instances(search), get("/v1/overrides"), get_reports()])
     const hosts = new Map()
     const agents = new Map()
     for (const i of instances) {
       const agent = agent_of(i)
       group(hosts, fold(i.address), i.address).instances.push(i)
       if (agent) group(agents, agent.hash, agent.name).instances.push(i)
+    }
+    for (const report of reported) {
+      const is_found = agents.has(report.agent) || [report.name, report.address].some((text) => fold(text).includes(fold(search)))
+      if (is_found) group(agents, report.agent, report.name).report = report
     }
     for (const {host, reason} of overrides) {
       const is_found = host && (hosts.has(host) || host.includes(fold(search)))

@@ -268,6 +268,7 @@ struct protocol_server *protocol_server_new(const struct protocol_module_deps *d
         .tasks = tasks,
         .shared_settings = deps->shared_settings,
         .alerts = deps->alerting->tracker,
+        .host_reports = deps->alerting->host_reports,
         .querylog = deps->querylog,
         .notify = deps->alerting->notify,
         .is_starting = deps->cluster != NULL,

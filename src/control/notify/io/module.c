@@ -28,7 +28,7 @@
 #define CERTIFICATE_CHECK_MS (3600 * 1000)
 #define RENEWAL_CHECK_MS     (60 * 1000) /* the same while one expires; etcd's is renewed without a reload */
 
-#define STATE_VERSION    "1" /* covers the formats of history.h, state.c, silence.c and announcement.h */
+#define STATE_VERSION    "1" /* covers history.h, state.c, silence.c, announcement.h and host_reports.c */
 #define VERSION_LINE     "version " STATE_VERSION "\n"
 #define VERSION_LINE_LEN (sizeof(VERSION_LINE) - 1)
 #define SAVED_VALUE_MAX  (VERSION_LINE_LEN + NOTIFY_VALUE_MAX)
@@ -171,10 +171,19 @@ static void load_announcement(struct alerting *n, const char *node, const char *
     senders_load(&n->senders, node, value + skipped, len - skipped, n->deps.time->wall_us);
 }
 
+/* A report of an unknown format version counts as deleted, so its agent replaces it. */
+static void load_host_report(struct alerting *n, const char *key, const char *value, size_t len)
+{
+    size_t skipped = has_known_version(value, len) ? VERSION_LINE_LEN : len;
+    host_reports_load(n->host_reports, key + strlen(HOST_REPORT_KEY), value + skipped, len - skipped);
+}
+
 void alerting_load_value(struct alerting *n, const char *key, const void *value, size_t len)
 {
     if (ascii_has_prefix(key, NOTIFY_SILENCE_KEY))
         load_silence(n, key, value, len);
+    else if (ascii_has_prefix(key, HOST_REPORT_KEY))
+        load_host_report(n, key, value, len);
     else if (ascii_has_prefix(key, SENDERS_KEY) && is_clustered(n))
         load_announcement(n, key + strlen(SENDERS_KEY), value, len);
 }
@@ -230,6 +239,8 @@ static void apply_state(struct alerting *n, const struct kv *all, struct restore
         const struct kv_entry *entry = sorted[i];
         if (ascii_has_prefix(entry->key, NOTIFY_SILENCE_KEY))
             load_silence(n, entry->key, entry->data, entry->len);
+        else if (ascii_has_prefix(entry->key, HOST_REPORT_KEY) && !n->has_begun)
+            load_host_report(n, entry->key, entry->data, entry->len);
         else if (is_alert_state(entry->key))
             load_alert_state(n, entry, scope);
     }
@@ -518,6 +529,13 @@ void notify_module_start(struct alerting *n, const struct notify_module_deps *de
     n->tracker = alert_tracker_new(HISTORY, random_u64(), core_deps(deps->core)->registry);
     n->notify = notify_new(&callbacks, n->tracker, deps->node_name);
     history_init(&n->history, n->tracker, &(struct history_callbacks){.arg = n, .save = on_save});
+    n->host_reports = host_reports_new(&(struct host_reports_deps){.registry = core_deps(deps->core)->registry,
+                                                                   .tracker = n->tracker,
+                                                                   .nodes = deps->nodes,
+                                                                   .time = deps->time,
+                                                                   .hash_key = random_u64(),
+                                                                   .save = on_save,
+                                                                   .arg = n});
     if (is_clustered(n)) {
         notify_join_cluster(n->notify);
         senders_init(&n->senders, n->notify, deps->nodes);
@@ -573,6 +591,7 @@ static void process_alerts(struct alerting *n)
     if (!n->has_begun || n->is_leader != n->deps.role->is_leader)
         update_role(n);
     run_self_checks(n);
+    host_reports_tick(n->host_reports, n->is_leader);
     notify_tick(n->notify, n->deps.time);
     n->history_ms = UINT64_MAX;
     if (n->is_leader)
@@ -628,6 +647,7 @@ static uint64_t next_ms(const void *self)
     if (!is_active(n))
         return UINT64_MAX;
     uint64_t check_ms = n->is_check_pending ? n->check_ms : n->certificate_check_ms;
+    check_ms = clock_earlier(check_ms, host_reports_next_ms(n->host_reports));
     return clock_earlier(clock_earlier(notify_next_ms(n->notify), n->history_ms), check_ms);
 }
 
@@ -653,6 +673,7 @@ static void fini(void *self)
     struct alerting *n = self;
     if (n->senders.nodes != NULL)
         senders_fini(&n->senders);
+    host_reports_free(n->host_reports);
     notify_free(n->notify);
     alert_tracker_free(n->tracker);
 }

@@ -10,6 +10,7 @@
 #include "control/core/core.h"
 #include "control/notify/certificates.h"
 #include "control/notify/history.h"
+#include "control/notify/host_reports.h"
 #include "control/notify/io/notifiers.h"
 #include "control/notify/notify.h"
 #include "control/notify/senders.h"
@@ -38,6 +39,7 @@ struct alerting {
     struct alert_tracker *tracker;
     struct notify *notify;
     struct notifiers *notifiers;
+    struct host_reports *host_reports;
 
     /* The remaining members are private to the module. Times are monotonic. */
     struct notify_module_deps deps;
@@ -57,8 +59,8 @@ struct alerting {
     uint64_t logged;               /* number of the newest alert event that log_outages has considered */
 };
 
-/* Applies a silence or a node's announcement as it is in the store, where an empty value is a deletion. Ignores the
- * keys of other values. */
+/* Applies a silence, a host's report or a node's announcement as it is in the store, where an empty value is a
+ * deletion. Ignores the keys of other values. */
 void alerting_load_value(struct alerting *n, const char *key, const void *value, size_t len);
 /* See senders_notifiers_of. Only in a cluster. */
 uint64_t alerting_notifiers_of(const struct alerting *n, const char *node);

@@ -214,6 +214,8 @@ def test_every_operation(server, tmp_path):
     override_and_drain(api)
     read_everything(api)
     assert len(api.call("GET /v1/overrides")) == 3
+    s.redis(password=ADMIN).execute_command("HOSTINFO", "h1", "app1", "10.0.0.1", "2.1.0", "failing")
+    assert api.call("GET /v1/hosts")
     check_events(api, stream)
     remove_samples(api)
     read_missing_things(api)

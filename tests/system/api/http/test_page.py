@@ -306,6 +306,8 @@ def test_agents_and_their_containers_are_shown(page, start_agent):
         b.click("[href='#hosts']")
         b.wait(lambda: b.texts("#agent-list a") == ["web (container shop-1)"])
         host, = b.texts("#agent-list code")
+        version = page.cli("--version").stdout.split()[1]
+        b.wait(lambda: b.texts("#agent-list small") == [f"127.0.0.1, version {version}, resolver off"])
         b.type("#find", "shop-1")
         b.wait(lambda: b.texts("#services span") == ["web"])
         b.click("#agent-list a")

@@ -17,11 +17,12 @@ pytestmark = pytest.mark.invariant
 # A rule is the list of clients that may perform the operation.
 CLIENTS = ["none", "wrong", "other", "reader", "writer", "admin"]
 PUBLIC, ANY, READ, WRITE, ADMIN, NODES = (CLIENTS[i:] for i in (0, 2, 3, 4, 5, 6))
+WRITE_SOME = ["other", *WRITE]
 
 COMMANDS = [
     (PUBLIC, ["AUTH other-secret", "AUTH other other-secret", "HELLO 3 AUTH default other-secret", "QUIT", "RESET"]),
     (ANY, ["PING", "HELLO 3", "INFO", "HELP", "ECHO x", "CLIENT ID", "SELECT 0", "CONFIG GET save", "COMMAND", "LIST",
-           "LIST CONSISTENT", "NODES", "HEARTBEAT h1",
+           "LIST CONSISTENT", "NODES", "HEARTBEAT h1", "HOSTS",
            "WATCH", "WATCH * EVENTS", "WATCH * AUDIT", "SUBSCRIBE *", "PSUBSCRIBE p*", "UNSUBSCRIBE",
            "PUNSUBSCRIBE", "EVENTS", "AUDIT", "SILENCE", "EXPLAIN", "OVERRIDE", "HOST 10.9.9.9",
            "AGENT d6a9494c568d", "ALERTS", "ALERTS LIST pay*"]),
@@ -34,6 +35,7 @@ COMMANDS = [
              "REPORT payroll a CRITICAL", "SILENCE payroll 1h", "OVERRIDE payroll a WEIGHT 2",
              "OVERRIDE payroll a RESET", "OVERRIDE payroll ANSWER all", "OVERRIDE payroll RESET",
              "ALERTS DISMISS payroll"]),
+    (WRITE_SOME, ["HOSTINFO h1 app1 10.0.0.1 2.1.0 off", "HOSTINFO h1 GONE"]),
     (ADMIN, ["NOTIFY", "LIST payroll SECRETS", "SILENCE * 0", "SILENCE payroll* 0", "HOST 10.9.9.9 DRAIN",
              "HOST 10.9.9.9 OFF", "QUERIES *", "OVERRIDE payroll x WEIGHT 2 FORCE",
              "OVERRIDE payroll ANSWER all FORCE", "FLUSH", "FLUSH payroll", "FORGET a", "EXPLAIN pairoll",
@@ -58,7 +60,7 @@ ROUTES = [
            "/v1/catalog/node-services/{far}", "/v1/catalog/datacenters", "/v1/health/state/{any}",
            "/v1/health/node/{far}", "/v1/agent/services", "/v1/agent/checks", "/v1/agent/self", "/v1/agent/members",
            "/v1/status/leader", "/v1/status/peers", "/v1/kv/{key}", "/v1/query?name=static.service.local",
-           "/v1/overrides", "/v1/host-instances/{10.9.9.9}",
+           "/v1/overrides", "/v1/hosts", "/v1/host-instances/{10.9.9.9}",
            "/v1/kv/?keys", ("/v3/discovery:endpoints", {"resource_names": ["payroll"]})]),
     (ADMIN, ["/v1/explain/{pairoll}", "/v1/query?name=pairoll.service.local"]),
     (READ, ["/v1/explain/{payroll}", "/v1/explain/{a.payroll.service.local}"]),

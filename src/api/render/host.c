@@ -1,0 +1,39 @@
+/* Describes the hosts that run an agent. */
+#include <string.h>
+
+#include "api/render/render.h"
+#include "control/notify/host_reports.h"
+
+struct host_listing {
+    struct writer *w;
+    const char *only_token; /* NULL if the client may see all hosts */
+};
+
+static void write_host(void *arg, const struct listed_host *host)
+{
+    const struct host_listing *l = arg;
+    if (l->only_token != NULL && strcmp(host->from.token, l->only_token) != 0)
+        return;
+    writer_open_map(l->w, NULL);
+    writer_text(l->w, "name", host->report.name);
+    writer_text(l->w, "address", host->report.address);
+    writer_text(l->w, "version", host->report.version);
+    writer_text(l->w, "resolver", lookup_state_name(host->report.lookup));
+    writer_text(l->w, "resolver_fault", lookup_state_fault(host->report.lookup));
+    writer_text(l->w, "name_holder", host->name_holder);
+    writer_text(l->w, "agent", host->from.holder);
+    writer_text(l->w, "token", host->from.token);
+    writer_text(l->w, "client", host->from.host);
+    writer_close_map(l->w);
+}
+
+void render_hosts(struct writer *w, const struct render_context *context)
+{
+    struct host_listing l = {.w = w};
+    if (!access_allows(context->client, RIGHT_READ, NULL))
+        l.only_token = access_name(context->client);
+    writer_open_array(w, NULL);
+    if (context->host_reports != NULL)
+        host_reports_each(context->host_reports, write_host, &l);
+    writer_close_array(w);
+}

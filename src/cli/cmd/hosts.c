@@ -1,0 +1,52 @@
+/* rollcall hosts: lists the hosts that run an agent, with what each reports on itself. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/xalloc.h"
+#include "cli/cmd/table.h"
+#include "client/cmdline/screen.h"
+
+static int by_name_and_address(const void *a, const void *b)
+{
+    int order = strverscmp(reply_field_text(a, "name", ""), reply_field_text(b, "name", ""));
+    return order != 0 ? order : strverscmp(reply_field_text(a, "address", ""), reply_field_text(b, "address", ""));
+}
+
+static void write_row(struct screen_table *t, const struct reply *host)
+{
+    char problem[ERR_TEXT_MAX] = "";
+    const char *fault = reply_field_text(host, "resolver_fault", "");
+    const char *holder = reply_field_text(host, "name_holder", NULL);
+    if (holder != NULL)
+        snprintf(problem, sizeof(problem), "%s has the same name%s%s", holder, fault[0] != '\0' ? "; " : "", fault);
+    screen_cell(t, reply_field_text(host, "name", "?"));
+    screen_cell(t, reply_field_text(host, "address", "?"));
+    screen_cell(t, reply_field_text(host, "version", "unknown"));
+    screen_cell(t, reply_field_text(host, "resolver", "unknown"));
+    screen_cell(t, holder != NULL ? problem : fault);
+}
+
+static void write_table(const struct reply *hosts, struct buf *out)
+{
+    static const char *const headers[] = {"NAME", "ADDRESS", "VERSION", "RESOLVER", "PROBLEM", NULL};
+    struct screen_table t;
+    struct reply *sorted = xcalloc(hosts->n, sizeof(*sorted));
+    memcpy(sorted, hosts->items, hosts->n * sizeof(*sorted));
+    qsort(sorted, hosts->n, sizeof(*sorted), by_name_and_address);
+    screen_table_begin(&t, headers, screen_has_color());
+    for (size_t i = 0; i < hosts->n; i++)
+        write_row(&t, &sorted[i]);
+    screen_table_end(&t, out);
+    free(sorted);
+}
+
+int cli_cmd_hosts(struct cli *cli, struct args *a)
+{
+    int status = cli_check_operands(cli, a, 0, 0);
+    if (status != CLI_OK)
+        return status;
+    return cli_print_list(cli, (const char *const[]){"HOSTS"}, 1, "no host runs an agent", write_table);
+}

@@ -1,0 +1,542 @@
+/* An agent repeats its report, so a lost write or a wrong deletion heals by itself. A saved report is one line:
+ *
+ *     TOKEN NAME ADDRESS VERSION LOOKUP FAULT_S PRESENT_UNTIL_S
+ *
+ * It names no node and no time of hearing, so neither a repetition nor a move to another node changes it. */
+#include "control/notify/host_reports.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/fair.h"
+#include "base/hash.h"
+#include "base/text/cstr.h"
+#include "base/xalloc.h"
+#include "control/notify/tracker.h"
+#include "model/registry/host_name.h"
+#include "model/registry/kv.h"
+#include "model/registry/token/token.h"
+
+#define WORD_MAX       63
+#define WORD_BYTES     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.:_+~@-"
+#define VALUE_MAX      (8 * (WORD_MAX + 1))
+#define SUBJECT_MAX    (3 * WORD_MAX)
+#define TOKEN_SLOTS    1024 /* Token names are hashed to this many counters. */
+#define SAVE_BATCH     100  /* reports in SAVE_MS, so that a change of all hosts leaves the store to others */
+#define SAVE_MS        200
+#define JUDGE_MS       5000
+#define ABSENT_MS      60000 /* three missed reports */
+#define DEPARTED_MS    (3600 * 1000)
+#define DAY_S          (24 * 3600)
+#define FAULT_WAIT_S   30    /* It outlasts one failed lookup, and lets all hosts notice a shared fault. */
+#define RIVAL_WAIT_MS  60000 /* A replaced machine has lost its instances by then. */
+#define SINGLE_MAX     10    /* The lookups of more hosts than this are one alert. */
+#define RAISED_MAX     30    /* No further name raises an alert. */
+#define SHARED_SUBJECT "resolvers"
+
+struct saved_report {
+    char token[WORD_MAX + 1], name[WORD_MAX + 1], address[WORD_MAX + 1], version[WORD_MAX + 1];
+    enum lookup_state lookup;
+    uint64_t fault_s; /* Unix time since which `lookup` has been a fault, or 0. */
+    /* In a cluster, only instances show the other nodes that an agent runs. One without any counts until this time. */
+    uint64_t present_until_s;
+};
+
+/* Times are monotonic. */
+struct report_record {
+    struct map_node node; /* The keyed hash stands for HOST/HOLDER. */
+    struct list unsaved;
+    struct saved_report saved;
+    char host[WORD_MAX + 1], holder[WORD_MAX + 1];
+    bool is_in_store;
+    uint64_t client_key;       /* of its host_client */
+    uint64_t present_until_ms; /* by this node's last evidence */
+    uint64_t departure_ms;
+    uint64_t expected_ms; /* when it is deleted for want of a report, or UINT64_MAX */
+    uint64_t rival_ms;    /* when another host will have had its name for RIVAL_WAIT_MS, or 0 */
+};
+
+struct host_reports {
+    struct host_reports_deps deps;
+    struct map records;
+    struct list unsaved;
+    uint32_t n_by_token[TOKEN_SLOTS];
+    struct kv raised; /* By subject, the hash of the record that has caused the alert, or 0. */
+    uint64_t save_ms, judge_ms;
+    uint64_t settled_ms;      /* By then, all agents have returned to this process. 0 before the first tick. */
+    uint64_t shared_until_ms; /* Until then, no single host raises an alert for its lookups. */
+};
+
+static uint64_t now_ms(const struct host_reports *all)
+{
+    return all->deps.time->mono_ms;
+}
+
+static uint64_t now_s(const struct host_reports *all)
+{
+    return all->deps.time->wall_us / 1000000;
+}
+
+/* ── records ── */
+
+struct host_reports *host_reports_new(const struct host_reports_deps *deps)
+{
+    struct host_reports *all = xcalloc(1, sizeof(*all));
+    all->deps = *deps;
+    list_init(&all->unsaved);
+    kv_init(&all->raised);
+    return all;
+}
+
+void host_reports_free(struct host_reports *all)
+{
+    if (all == NULL)
+        return;
+    MAP_FOR_EACH_SAFE (struct report_record, h, &all->records, node)
+        free(h);
+    map_fini(&all->records);
+    kv_fini(&all->raised);
+    free(all);
+}
+
+/* The agent on a node's host has that node's name there, but comes from its address at the other nodes. */
+static const char *stable_host(const struct host_reports *all, const char *host)
+{
+    const struct node_info *node = all->deps.nodes != NULL ? all->deps.nodes->self : NULL;
+    for (; node != NULL; node = node->next)
+        if (strcmp(node->host, host) == 0)
+            return node->name;
+    return host;
+}
+
+static uint64_t record_hash(const struct host_reports *all, const char *host, const char *holder)
+{
+    return hash_text(host, hash_text(holder, all->deps.hash_key));
+}
+
+static struct report_record *record_at(const struct host_reports *all, uint64_t hash)
+{
+    return map_entry(map_first(&all->records, hash), offsetof(struct report_record, node));
+}
+
+static struct report_record *record_of(const struct host_reports *all, const struct reporter *from)
+{
+    return record_at(all, record_hash(all, stable_host(all, from->host), from->holder));
+}
+
+static uint32_t *token_count(struct host_reports *all, const char *token)
+{
+    return &all->n_by_token[hash_text(token, all->deps.hash_key) % TOKEN_SLOTS];
+}
+
+/* Both names have at most WORD_MAX bytes. */
+static struct report_record *record_add(struct host_reports *all, const char *host, const char *holder)
+{
+    struct report_record *h = xcalloc(1, sizeof(*h));
+    strcpy(h->host, host);
+    strcpy(h->holder, holder);
+    list_init(&h->unsaved);
+    map_insert(&all->records, &h->node, record_hash(all, host, holder));
+    (*token_count(all, h->saved.token))++;
+    return h;
+}
+
+static void record_set(struct host_reports *all, struct report_record *h, const struct saved_report *saved)
+{
+    char keeper[KEEPER_MAX + 1];
+    (*token_count(all, h->saved.token))--;
+    (*token_count(all, saved->token))++;
+    h->saved = *saved;
+    snprintf(keeper, sizeof(keeper), "%s@%s", saved->token, h->host);
+    h->client_key = registry_client_key(all->deps.registry, keeper, h->holder);
+    h->departure_ms = now_ms(all) + DEPARTED_MS;
+    h->expected_ms = UINT64_MAX;
+}
+
+static void record_free(struct host_reports *all, struct report_record *h)
+{
+    (*token_count(all, h->saved.token))--;
+    list_remove(&h->unsaved);
+    map_remove(&all->records, &h->node);
+    free(h);
+}
+
+/* ── presence ── */
+
+/* Returns the registry's record of the host, or NULL if the agent has no instance. */
+static const struct client_host *host_of_instances(const struct host_reports *all, const struct report_record *h)
+{
+    const struct host_client *client = registry_client(all->deps.registry, h->client_key);
+    return client != NULL && !list_is_empty(&client->instances) ? client->host : NULL;
+}
+
+static bool has_renewed_instances(const struct host_reports *all, const struct report_record *h)
+{
+    const struct client_host *host = host_of_instances(all, h);
+    return host != NULL && (host->n_silent == 0 || !host_is_silent(host));
+}
+
+static bool is_present(const struct host_reports *all, const struct report_record *h)
+{
+    const struct stored_token *token = registry_token(all->deps.registry, h->saved.token);
+    if ((token != NULL && token->is_revoked) || !nodes_may_use(all->deps.nodes, FEATURE_HOST_REPORTS))
+        return false;
+    return now_ms(all) < h->present_until_ms || now_s(all) < h->saved.present_until_s || has_renewed_instances(all, h);
+}
+
+static void note_presence(const struct host_reports *all, struct report_record *h)
+{
+    h->present_until_ms = now_ms(all) + ABSENT_MS;
+    h->departure_ms = now_ms(all) + DEPARTED_MS;
+}
+
+/* Only instances claim a name, so a host without any lacks none. */
+static const char *name_holder_of(const struct host_reports *all, const struct report_record *h)
+{
+    if (!has_renewed_instances(all, h))
+        return NULL;
+    return registry_name_holder(all->deps.registry, h->saved.name, h->saved.address, h->host);
+}
+
+/* ── the store ── */
+
+static size_t format_value(const struct saved_report *s, char out[VALUE_MAX])
+{
+    return (size_t)snprintf(out, VALUE_MAX, "%s %s %s %s %s %" PRIu64 " %" PRIu64 "\n", s->token, s->name, s->address,
+                            s->version, lookup_state_name(s->lookup), s->fault_s, s->present_until_s);
+}
+
+static void save(const struct host_reports *all, const struct report_record *h, const char *value, size_t len)
+{
+    char key[KV_KEY_MAX];
+    snprintf(key, sizeof(key), HOST_REPORT_KEY "%s/%s", h->host, h->holder);
+    all->deps.save(all->deps.arg, key, value, len);
+}
+
+static void save_batch(struct host_reports *all)
+{
+    all->save_ms = now_ms(all) + SAVE_MS;
+    for (unsigned n = 0; n < SAVE_BATCH && !list_is_empty(&all->unsaved); n++) {
+        char value[VALUE_MAX];
+        struct report_record *h = CONTAINER_OF(all->unsaved.next, struct report_record, unsaved);
+        list_remove(&h->unsaved);
+        h->is_in_store = true;
+        save(all, h, value, format_value(&h->saved, value));
+    }
+}
+
+static void delete_record(struct host_reports *all, struct report_record *h)
+{
+    if (h->is_in_store)
+        save(all, h, NULL, 0);
+    record_free(all, h);
+}
+
+static bool parse_value(const char *value, size_t len, struct saved_report *out)
+{
+    char line[VALUE_MAX], lookup[WORD_MAX + 1];
+    _Static_assert(WORD_MAX == 63, "the formats here and in host_reports_load have this width");
+    CSTR_COPY_N(line, value, len);
+    int n = sscanf(line, "%63s %63s %63s %63s %63s %" SCNu64 " %" SCNu64, out->token, out->name, out->address,
+                   out->version, lookup, &out->fault_s, &out->present_until_s);
+    return n == 7 && lookup_state_parse(lookup, &out->lookup);
+}
+
+void host_reports_load(struct host_reports *all, const char *key, const char *value, size_t len)
+{
+    char host[WORD_MAX + 1], holder[WORD_MAX + 1];
+    struct saved_report saved;
+    if (sscanf(key, "%63[^/]/%63s", host, holder) != 2)
+        return;
+    struct report_record *h = record_at(all, record_hash(all, host, holder));
+    if (h != NULL && !list_is_empty(&h->unsaved)) /* This node has a later report. */
+        return;
+    if (len == 0 && h != NULL) {
+        record_free(all, h);
+    } else if (len > 0 && parse_value(value, len, &saved)) {
+        if (h == NULL)
+            h = record_add(all, host, holder);
+        record_set(all, h, &saved);
+        h->is_in_store = true;
+    }
+}
+
+/* ── requests ── */
+
+static bool is_word(const char *text)
+{
+    size_t len = strspn(text, WORD_BYTES);
+    return len > 0 && len <= WORD_MAX && text[len] == '\0';
+}
+
+static bool has_room(struct host_reports *all, const char *token)
+{
+    int64_t n_own = *token_count(all, token);
+    return n_own < fair_half(HOST_REPORTS_MAX, (int64_t)all->records.len - n_own);
+}
+
+/* Returns what the record must have after a valid report. */
+static struct saved_report merge(const struct host_reports *all, const struct report_record *h, const char *token,
+                                 const struct host_report *report)
+{
+    struct saved_report next = h->saved;
+    CSTR_COPY(next.token, token);
+    CSTR_COPY(next.name, report->name);
+    CSTR_COPY(next.address, report->address);
+    CSTR_COPY(next.version, report->version);
+    if (report->lookup != LOOKUP_UNKNOWN)
+        next.lookup = report->lookup;
+    if (lookup_state_fault(next.lookup) == NULL)
+        next.fault_s = 0;
+    else if (next.fault_s == 0)
+        next.fault_s = now_s(all);
+    return next;
+}
+
+int host_reports_put(struct host_reports *all, const struct reporter *from, const struct host_report *report,
+                     const char **name_holder, struct err *e)
+{
+    char before[VALUE_MAX], after[VALUE_MAX];
+    bool is_valid_report = is_word(report->name) && is_word(report->address) && is_word(report->version);
+    bool is_valid_reporter = is_word(from->holder) && is_word(from->host) && is_word(from->token);
+    if (!is_valid_report || !is_valid_reporter)
+        return err_set(e, ERR_BADARG, "expected 1 to %d letters, digits or any of .:_+~@- in each argument", WORD_MAX);
+    struct report_record *h = record_of(all, from);
+    if (h == NULL && !has_room(all, from->token))
+        return err_set(e, ERR_LIMIT, "token \"%s\" has reported too many hosts; use several tokens", from->token);
+    if (h == NULL)
+        h = record_add(all, stable_host(all, from->host), from->holder);
+
+    format_value(&h->saved, before);
+    const struct saved_report next = merge(all, h, from->token, report);
+    record_set(all, h, &next);
+    bool is_known_to_others = all->deps.nodes == NULL || host_of_instances(all, h) != NULL;
+    if (!is_known_to_others && h->saved.present_until_s < now_s(all) + DAY_S / 2)
+        h->saved.present_until_s = now_s(all) + DAY_S;
+    format_value(&h->saved, after);
+    if (strcmp(before, after) != 0 && list_is_empty(&h->unsaved))
+        list_push(&all->unsaved, &h->unsaved);
+    note_presence(all, h);
+    *name_holder = name_holder_of(all, h);
+    return 0;
+}
+
+void host_reports_remove(struct host_reports *all, const struct reporter *from)
+{
+    struct report_record *h = record_of(all, from);
+    if (h != NULL)
+        delete_record(all, h);
+}
+
+void host_reports_expect(struct host_reports *all, const struct reporter *from)
+{
+    struct report_record *h = record_of(all, from);
+    if (h != NULL)
+        h->expected_ms = clock_earlier(h->expected_ms, now_ms(all) + ABSENT_MS);
+}
+
+/* ── alerts ── */
+
+static bool has_alert(const struct host_reports *all, const char *subject)
+{
+    return is_raised(alerts_find(alert_tracker_table(all->deps.tracker), NULL, subject));
+}
+
+/* Raises an alert, or keeps it beyond this round. `cause` is NULL if that is no single host. */
+static void keep_alert(struct host_reports *all, const struct report_record *cause, const char *subject,
+                       const char *reason)
+{
+    const struct condition c = {
+        .subject = subject, .severity = SEVERITY_WARNING, .is_cluster_wide = true, .reason = reason};
+    uint64_t hash = cause != NULL ? cause->node.hash : 0;
+    alert_tracker_condition(all->deps.tracker, &c, all->deps.time->wall_us);
+    if (kv_set(&all->raised, subject, &hash, sizeof(hash)) == 0)
+        kv_find(&all->raised, subject)->mark = true;
+}
+
+/* Ends the alerts that this round has not kept. A host that has gone has not recovered. */
+static void end_other_alerts(struct host_reports *all)
+{
+    LIST_FOR_EACH_SAFE (struct kv_entry, entry, &all->raised.values, link) {
+        if (entry->mark) {
+            entry->mark = false;
+            continue;
+        }
+        uint64_t hash;
+        memcpy(&hash, entry->data, sizeof(hash));
+        const struct report_record *cause = record_at(all, hash);
+        bool is_gone = hash != 0 && (cause == NULL || !is_present(all, cause));
+        const struct condition c = {.subject = entry->key, .is_cluster_wide = true, .is_removed = is_gone};
+        alert_tracker_condition(all->deps.tracker, &c, all->deps.time->wall_us);
+        kv_remove(&all->raised, entry);
+    }
+}
+
+static void judge_name(struct host_reports *all, struct report_record *h)
+{
+    char subject[SUBJECT_MAX], reason[ERR_TEXT_MAX], folded[WORD_MAX + 1];
+    const char *holder = name_holder_of(all, h);
+    if (holder == NULL) {
+        h->rival_ms = 0;
+        return;
+    }
+    if (h->rival_ms == 0)
+        h->rival_ms = now_ms(all) + RIVAL_WAIT_MS;
+    snprintf(subject, sizeof(subject), "hostname %s", label_fold(h->saved.name, folded));
+    bool is_due = now_ms(all) >= h->rival_ms && all->raised.by_key.len < RAISED_MAX;
+    if (!is_due && !has_alert(all, subject))
+        return;
+    snprintf(reason, sizeof(reason), "%s and %s have this name, so DNS has none for the second; rename one of them",
+             holder, h->saved.address);
+    keep_alert(all, h, subject, reason);
+}
+
+/* The present hosts whose resolver is enabled. */
+struct lookup_counts {
+    uint32_t n_hosts, n_faulty, n_lasting; /* Each includes the next. */
+    const struct report_record *example;   /* with a lasting fault, or NULL */
+};
+
+/* After a restart, an agent that has yet to return keeps its alert, but raises none. */
+static bool may_be_present(const struct host_reports *all, const struct report_record *h)
+{
+    return now_ms(all) < all->settled_ms || is_present(all, h);
+}
+
+static bool has_lasting_fault(const struct host_reports *all, const struct report_record *h)
+{
+    return h->saved.fault_s != 0 && now_s(all) >= h->saved.fault_s + FAULT_WAIT_S;
+}
+
+static void count_lookup(const struct host_reports *all, const struct report_record *h, struct lookup_counts *counts)
+{
+    if (h->saved.lookup == LOOKUP_UNKNOWN || h->saved.lookup == LOOKUP_OFF)
+        return;
+    counts->n_hosts++;
+    if (h->saved.fault_s != 0)
+        counts->n_faulty++;
+    if (!has_lasting_fault(all, h))
+        return;
+    counts->example = h;
+    if (is_present(all, h))
+        counts->n_lasting++;
+}
+
+static bool is_shared(uint32_t n_affected, uint32_t n_hosts)
+{
+    return n_affected > SINGLE_MAX || (n_affected > 2 && 2 * n_affected > n_hosts);
+}
+
+static void judge_shared_fault(struct host_reports *all, const struct lookup_counts *counts)
+{
+    char reason[ERR_TEXT_MAX];
+    if (!is_shared(counts->n_faulty, counts->n_hosts))
+        return;
+    all->shared_until_ms = now_ms(all) + FAULT_WAIT_S * 1000; /* The hosts also recover one by one. */
+    if (counts->example == NULL || (!is_shared(counts->n_lasting, counts->n_hosts) && !has_alert(all, SHARED_SUBJECT)))
+        return;
+    const struct saved_report *example = &counts->example->saved;
+    snprintf(reason, sizeof(reason), "on at least %u of %u hosts, such as %s, %s; see rollcall hosts", counts->n_faulty,
+             counts->n_hosts, example->name, lookup_state_fault(example->lookup));
+    keep_alert(all, NULL, SHARED_SUBJECT, reason);
+}
+
+static void judge_single_fault(struct host_reports *all, const struct report_record *h)
+{
+    char subject[SUBJECT_MAX], reason[ERR_TEXT_MAX];
+    snprintf(subject, sizeof(subject), "resolver of %s at %s", h->saved.name, h->saved.address);
+    bool may_raise = now_ms(all) >= all->shared_until_ms && is_present(all, h);
+    if (!may_raise && !has_alert(all, subject))
+        return;
+    snprintf(reason, sizeof(reason), "%s; run `sudo rollcall doctor` there", lookup_state_fault(h->saved.lookup));
+    keep_alert(all, h, subject, reason);
+}
+
+static void judge(struct host_reports *all, bool is_leader)
+{
+    struct lookup_counts counts = {.n_hosts = 0};
+    all->judge_ms = now_ms(all) + JUDGE_MS;
+    MAP_FOR_EACH_SAFE (struct report_record, h, &all->records, node) {
+        if (has_renewed_instances(all, h))
+            note_presence(all, h);
+        if (now_ms(all) >= h->expected_ms) {
+            delete_record(all, h);
+        } else if (may_be_present(all, h)) {
+            count_lookup(all, h, &counts);
+            judge_name(all, h);
+        } else if (is_leader && now_ms(all) >= h->departure_ms) {
+            delete_record(all, h);
+        }
+    }
+    judge_shared_fault(all, &counts);
+    if (counts.example != NULL) {
+        MAP_FOR_EACH (const struct report_record, h, &all->records, node)
+            if (has_lasting_fault(all, h) && may_be_present(all, h))
+                judge_single_fault(all, h);
+    }
+    end_other_alerts(all);
+}
+
+static bool has_anything_to_judge(const struct host_reports *all)
+{
+    return all->records.len > 0 || all->raised.by_key.len > 0;
+}
+
+void host_reports_tick(struct host_reports *all, bool is_leader)
+{
+    if (all->settled_ms == 0)
+        all->settled_ms = now_ms(all) + ABSENT_MS;
+    if (!list_is_empty(&all->unsaved) && now_ms(all) >= all->save_ms)
+        save_batch(all);
+    if (has_anything_to_judge(all) && now_ms(all) >= all->judge_ms)
+        judge(all, is_leader);
+}
+
+uint64_t host_reports_next_ms(const struct host_reports *all)
+{
+    uint64_t next_ms = has_anything_to_judge(all) ? all->judge_ms : UINT64_MAX;
+    return list_is_empty(&all->unsaved) ? next_ms : clock_earlier(next_ms, all->save_ms);
+}
+
+/* ── listing ── */
+
+/* Visits a client of the registry if it is an agent without a report. Only agents state a HOST_NAME. */
+static void visit_older_agent(const struct host_reports *all, const struct host_client *client, listed_host_fn *visit,
+                              void *arg)
+{
+    char token[KEEPER_MAX + 1];
+    if (list_is_empty(&client->instances))
+        return;
+    const struct instance_spec *spec =
+        CONTAINER_OF(client->instances.next, struct kept_instance, in_client)->instance->spec;
+    const char *address = attribute_text(spec, ATTRIBUTE_HOST_ADDRESS);
+    struct listed_host host = {
+        .from = {spec_keeper_token(spec, token), client->host->address,
+                 cstr_or_empty(attribute_text(spec, ATTRIBUTE_HOLDER))},
+        .report = {attribute_text(spec, ATTRIBUTE_HOST_NAME), address != NULL ? address : client->host->address}};
+    if (host.report.name == NULL)
+        return;
+    if (nodes_may_use(all->deps.nodes, FEATURE_HOST_REPORTS)) {
+        if (record_of(all, &host.from) != NULL)
+            return;
+        host.report.version = "<2.1";
+    }
+    visit(arg, &host);
+}
+
+void host_reports_each(const struct host_reports *all, listed_host_fn *visit, void *arg)
+{
+    MAP_FOR_EACH (const struct report_record, h, &all->records, node) {
+        if (!is_present(all, h))
+            continue;
+        const struct saved_report *s = &h->saved;
+        const struct listed_host host = {.from = {s->token, h->host, h->holder},
+                                         .report = {s->name, s->address, s->version, s->lookup},
+                                         .name_holder = name_holder_of(all, h)};
+        visit(arg, &host);
+    }
+    for (const struct host_client *c = NULL; (c = registry_next_client(all->deps.registry, c)) != NULL;)
+        visit_older_agent(all, c, visit, arg);
+}

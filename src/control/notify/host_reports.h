@@ -1,0 +1,72 @@
+/* What agents report about their hosts, and the alerts that follow from it ("Reports of hosts" in
+ * docs/design/notify.md). DNS never depends on a report.
+ *
+ *     agent ── HOSTINFO ──► host_reports ──► alerts, HOSTS
+ *                               ▲ ▼
+ *                         key-value state, which the nodes share
+ *
+ * Control thread only; performs no I/O and reads no clock. */
+#ifndef CONTROL_NOTIFY_HOST_REPORTS_H
+#define CONTROL_NOTIFY_HOST_REPORTS_H
+
+#include "base/clock.h"
+#include "control/notify/alert_event.h"
+#include "dns/host_lookup.h"
+
+#define HOST_REPORT_KEY  "all/host/" /* + HOST/HOLDER */
+#define HOST_REPORTS_MAX 65536       /* One token may have half of what the others leave. */
+
+/* An agent, as the server knows it. */
+struct reporter {
+    const char *token;
+    const char *host; /* as in the attribute KEEPER */
+    const char *holder;
+};
+
+/* What an agent says. */
+struct host_report {
+    const char *name, *address, *version;
+    enum lookup_state lookup;
+};
+
+struct host_reports_deps {
+    const struct registry *registry;
+    struct alert_tracker *tracker;
+    const struct node_list *nodes; /* NULL on a standalone server */
+    const struct loop_time *time;
+    uint64_t hash_key;
+    void (*save)(void *arg, const char *key, const void *value, size_t len); /* A `len` of 0 deletes the key. */
+    void *arg;
+};
+
+struct host_reports;
+
+struct host_reports *host_reports_new(const struct host_reports_deps *deps); /* Borrows what `deps` points to. */
+void host_reports_free(struct host_reports *all);                            /* accepts NULL */
+
+/* Takes an untrusted report, and saves it later if it differs from the last. LOOKUP_UNKNOWN keeps the previous state.
+ * Sets *name_holder as in struct listed_host. Returns 0, ERR_BADARG or ERR_LIMIT. */
+int host_reports_put(struct host_reports *all, const struct reporter *from, const struct host_report *report,
+                     const char **name_holder, struct err *e) MUST_CHECK;
+/* Deletes the report of an agent that has stopped on purpose, if there is one. */
+void host_reports_remove(struct host_reports *all, const struct reporter *from);
+/* Notes that an agent has started. Its report is deleted unless it sends another, which a release before 2.1 cannot. */
+void host_reports_expect(struct host_reports *all, const struct reporter *from);
+/* Applies a saved value, or a deletion if `len` is 0. Ignores an invalid one. `key` lacks HOST_REPORT_KEY. */
+void host_reports_load(struct host_reports *all, const char *key, const char *value, size_t len);
+
+/* Saves changed reports, and raises or resolves the alerts. The leader also deletes the reports of departed hosts. */
+void host_reports_tick(struct host_reports *all, bool is_leader);
+uint64_t host_reports_next_ms(const struct host_reports *all); /* monotonic time of the next work, or UINT64_MAX */
+
+struct listed_host {
+    struct reporter from;
+    /* Without a report, `version` is "<2.1". It is NULL while a node is that old, because no agent reports then. */
+    struct host_report report;
+    const char *name_holder; /* The address of another host that has this one's name, or NULL. */
+};
+typedef void listed_host_fn(void *arg, const struct listed_host *host);
+/* Calls `visit`, in no order, for each agent that is present and has reported or has instances. */
+void host_reports_each(const struct host_reports *all, listed_host_fn *visit, void *arg);
+
+#endif

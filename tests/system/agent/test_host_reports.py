@@ -1,0 +1,87 @@
+"""Agents report their versions and names. tests/system/cli/test_resolver_reports.py covers the resolver."""
+
+import json
+import os
+import signal
+import subprocess
+
+import pytest
+
+import hosts
+from agent_site import put
+from waiting import lasts, wait_until
+
+
+def listed(s, *command):
+    return json.loads(s.cli(*(command or ["hosts"]), "--json").stdout)
+
+
+def version(s):
+    return s.cli("--version").stdout.split()[1]
+
+
+def test_a_standalone_server_lists_its_hosts(server, start_agent):
+    s = server()
+    agent = start_agent(s, "--address", "10.0.0.5")  # It has no instance.
+    host, = wait_until(lambda: listed(s))
+    assert (host["address"], host["version"], host["resolver"]) == ("10.0.0.5", version(s), "off")
+
+    s.call("REGISTER", "web", "10.0.0.6", 80, "HOLDER", "abcdefgh", "HOST_NAME", "missed", "HOST_ADDRESS", "10.0.0.6")
+    assert ["missed", "10.0.0.6", "<2.1"] in [line.split()[:3] for line in s.cli("hosts").stdout.splitlines()]
+    assert "on missed at 10.0.0.6, the agent has version <2.1" in s.cli("doctor", check=False).stdout
+    env = {**os.environ, "ROLLCALL_SERVER": f"{s.registry_host}:{s.registry_port}"}
+    assert "missed" in subprocess.check_output([os.environ["ROLLCALL"], "cluster", "list"], env=env, text=True)
+
+    agent.stop(signal.SIGINT)
+    assert [host["name"] for host in listed(s)] == ["missed"]
+
+
+def test_all_nodes_know_a_host_and_a_reconnect_writes_nothing(cluster, start_agent, tmp_path):
+    c = cluster(nodes=2)
+    put(tmp_path / "services.d", "web.json", {"name": "web"})
+    agent = start_agent(c[0], "--address", "10.0.0.5")
+    wait_until(lambda: [host["version"] for host in listed(c[1])] == [version(c[0])])
+
+    def stored():
+        return json.loads(c.etcd.ctl("get", "--prefix", "/rollcall/state/all/host/", "-w", "json"))["kvs"]
+    before = stored()
+    agent.stop()
+    agent = start_agent(c[1], "--address", "10.0.0.5")
+    agent.wait_log("event=connected")
+    c[1].call("HOSTINFO", "later", "other", "10.0.0.6", "9.9", "off")  # Reports are saved in order.
+    wait_until(lambda: len(stored()) == 2)
+    assert before[0] in stored()
+
+
+@pytest.mark.soak
+def test_three_nodes_send_one_message_about_a_host(cluster):
+    c = cluster(nodes=3, options={"notify ops.type": "syslog", "notify ops.group_wait": "1s"})
+    c[1].call("HOSTINFO", "abcdefgh", "app1", "10.0.0.5", "2.1.0", "failing")
+    for node in c.nodes:
+        alert, = wait_until(lambda node=node: listed(node, "alerts"))
+        assert alert["id"] == "resolver of app1 at 10.0.0.5"
+
+    def n_attempts():
+        return sum(node.log().count("event=notified") + node.log().count("event=notify_failed") for node in c.nodes)
+    wait_until(n_attempts)
+    assert lasts(lambda: n_attempts() == 1, 7)
+
+
+@pytest.mark.parametrize("waits_for_alert", [False, pytest.param(True, marks=pytest.mark.soak)])
+def test_the_second_machine_with_a_name_is_told(server, start_agent, tmp_path, waits_for_alert):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    s = server()
+    put(tmp_path / "services.d", "web.json", {"name": "web"})
+    agents = []
+    for address in "10.0.0.5", "10.0.0.6":
+        agents.append(start_agent(s, "--address", address, through=hosts.named("debian")))
+        agents[-1].wait_log("event=connected")
+    assert "holder=10.0.0.5" in agents[1].wait_log("event=host_name_taken")[0]
+    assert "host_name_taken" not in agents[0].log()
+    assert s.query_records(s.name("debian", "node"), "A") == ["10.0.0.5"]
+    assert "on debian at 10.0.0.6, the host name is also that of 10.0.0.5" in s.cli("doctor", check=False).stdout
+    if waits_for_alert:
+        alert, = wait_until(lambda: listed(s, "alerts"), deadline=120)
+        assert (alert["id"], alert["severity"]) == ("hostname debian", "warning")
+        assert "10.0.0.5 and 10.0.0.6" in alert["reason"]
