@@ -26,12 +26,12 @@ from failover import verify_choices
 from . import throttle
 from .observer import PATIENCE_S
 from .scenarios import SCENARIOS, THROTTLED, Trial
-from .site import PORTS, FleetSite
+from .site import FleetSite
 
 TITLE = "Fleet"
 N_HOSTS = 1000
-DEFAULTS = {"seconds": 35.0}
-QUICK = {"hosts": 6, "seconds": 1.0, "cases": ("idle", "host")}
+DEFAULTS = {"seconds": 35.0, "services": 10}
+QUICK = {"hosts": 6, "services": 10, "seconds": 1.0, "cases": ("idle", "host")}
 COLUMNS = ("scenario", "result", "false alarms", "unanswered queries", "connections per host", "silent marks",
            "etcd revisions", "rollcalld, MB", "etcd, MB", "etcd's database, MB")
 
@@ -119,7 +119,7 @@ def run(args, directory, progress):
     progress.plan(sum(len(steps) for _, steps in plans) * args.seconds)
     parts = [run_site(site_args, steps, directory, goals, progress) for site_args, steps in plans]
     text = "\n\n".join([
-        f"Hosts with an agent, a token and {len(PORTS)} services each use three servers with "
+        f"Hosts with an agent, a token and {args.services} services each use three servers with "
         f"{servers.version(args.programs or args.build)} and {machine.version('etcd', '--version')}. CPU time and "
         "sizes are the largest of the three, and sizes are taken after each scenario.",
         *parts, "### Fleet: goals", goals.text()])

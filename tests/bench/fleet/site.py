@@ -32,7 +32,7 @@ from .throttle import Throttle
 N_SERVERS = 3
 REGISTRY_PORT = 5380
 HOST_NETWORK = "10.78.0.0/16"
-PORTS = range(8000, 8010)
+FIRST_PORT = 8000
 HOSTS_PER_SERVICE = 50
 TOKEN_BATCH = 100
 REAL_AGENTS_MAX = 3000  # on two cores
@@ -134,7 +134,7 @@ class FleetHost:
         """`crowd` is None for a host that runs rollcall-agent."""
         self.site, self.number, self.crowd, self.agent = site, number, crowd, None
         self.name, self.address = f"app{number}", f"10.78.{number // 250}.{number % 250 + 1}"
-        self.services = [f"group{number % n_groups}-{port}" for port in PORTS]
+        self.services = [f"group{number % n_groups}-{port}" for port in site.ports]
         self.directory = site.directory / self.name / "services.d"
         self.directory.mkdir(mode=0o755, parents=True)
         self.token = write_secret(self.directory.with_name("token"), os.urandom(16).hex())
@@ -143,7 +143,7 @@ class FleetHost:
     def define(self, services):
         """Every renewal repeats the results of the checks, so frequent probes would only load the machine."""
         definitions = [{"name": name, "port": port, "check": {"tcp": f"{self.address}:{port}", "interval": "5m"}}
-                       for name, port in zip(self.services, PORTS) if name in services]
+                       for name, port in zip(self.services, self.site.ports) if name in services]
         write_secret(self.directory / "services.json", json.dumps({"services": definitions}))
 
     def start_agent(self):
@@ -165,6 +165,7 @@ class FleetSite:
         """Starts only the hosts' ports, and empty crowds. `cleanup` is an ExitStack."""
         self.directory, self.logs = directory, Path(args.logs or directory)
         self.build, self.programs = Path(args.build), Path(args.programs or args.build).resolve()
+        self.ports = range(FIRST_PORT, FIRST_PORT + args.services)
         self.logs.mkdir(parents=True, exist_ok=True)
         self.throttles = [Throttle(args.throttle, cleanup) for _ in range(N_SERVERS)] if args.throttle else []
         self.network = Hosts(N_SERVERS + 1)
@@ -190,7 +191,7 @@ class FleetSite:
         if not self.crowds:
             cleanup.callback(self.end_agents, self.hosts)
         with self.router:
-            ports = machine.start([self.build / "tests/bench/target", *map(str, PORTS)],
+            ports = machine.start([self.build / "tests/bench/target", *map(str, self.ports)],
                                   machine.LOAD_CORE, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
         cleanup.callback(machine.stop, ports)
 
