@@ -12,7 +12,7 @@
 #define TIMEOUT_FACTOR_MAX 4
 
 /* While all servers are overloaded, moving would only add to their work. One may then be slow or unavailable for this
- * long. */
+ * long after its latest success. */
 #define PATIENCE_MS       10000
 #define PATIENCE_RENEWALS 4
 
@@ -214,19 +214,21 @@ void lease_client_reload(struct lease_client *c)
     client_settings_reload(c->settings, &c->options);
 }
 
-/* A short lease leaves less time. Until this server has served the client, another node may own the leases, and know of
- * no backlog. */
+/* A short lease leaves less time. */
 static uint32_t patience_ms(const struct lease_client *c)
 {
-    uint32_t ms = (uint32_t)MIN(c->renew_ms, PATIENCE_MS / PATIENCE_RENEWALS) * PATIENCE_RENEWALS;
-    return c->served_ms != 0 ? ms : ms / 2;
+    return (uint32_t)MIN(c->renew_ms, PATIENCE_MS / PATIENCE_RENEWALS) * PATIENCE_RENEWALS;
+}
+
+static uint32_t patience_left_ms(const struct lease_client *c)
+{
+    return c->client.is_overloaded ? (uint32_t)clock_left_ms(c->patient_until_ms) : 0;
 }
 
 /* Returns whether to stay with a server that is unavailable, because the others are no better off. */
 static bool is_worth_waiting(const struct lease_client *c)
 {
-    bool was_served_lately = c->served_ms != 0 && clock_mono_ms() < c->served_ms + patience_ms(c);
-    return c->is_outage || (c->client.is_overloaded && was_served_lately);
+    return c->is_outage || patience_left_ms(c) > 0;
 }
 
 /* A node that hangs must leave time for the next. If all have failed, they may only be slow. Each attempt adds
@@ -238,12 +240,13 @@ static void limit_timeout(struct lease_client *c)
     c->options.timeout_ms = c->timeout_ms * (uint32_t)MAX(n_rounds, 1);
     if (n_servers > 1 && n_rounds == 0)
         c->options.timeout_ms = (uint32_t)clock_earlier(c->timeout_ms, c->renew_ms);
-    if (!c->client.is_overloaded)
+    uint32_t left_ms = patience_left_ms(c);
+    if (left_ms <= c->options.timeout_ms)
         return;
     if (!c->watches_host)
         client_watch_host(&c->client, c->options.timeout_ms);
     c->watches_host = true;
-    c->options.timeout_ms = MAX(c->options.timeout_ms, patience_ms(c));
+    c->options.timeout_ms = left_ms;
 }
 
 /* Chooses at the start, and after losing a server that has worked. Further attempts go through the list in order. If
@@ -261,12 +264,12 @@ int lease_client_open(struct lease_client *c, struct err *e)
     choose_server(c);
     LIST_FOR_EACH (struct lease, l, &c->leases, link)
         l->is_registered = false;
-    c->due_ms = c->heartbeat_ms = 0;
+    c->due_ms = c->heartbeat_ms = c->patient_until_ms = 0;
     c->is_leaving = c->is_outage = c->watches_host = false;
-    c->served_ms = 0;
     limit_timeout(c);
     int rc = client_open(&c->client, e);
-    c->has_chosen = rc != ERR_IO; /* If no server has responded, the choice was blind. */
+    c->patient_until_ms = clock_mono_ms() + patience_ms(c) / 2; /* Another node may still own the leases. */
+    c->has_chosen = rc != ERR_IO;                               /* If no server has responded, the choice was blind. */
     if (rc != ERR_IO)
         return rc;
     if (!c->client.has_begun_tls) /* A longer wait for servers that are unreachable would only delay the next SYN. */
@@ -303,7 +306,7 @@ int lease_client_sync(struct lease_client *c, struct err *e)
     else if (is_renewal && was_prompt)
         c->n_unanswered = 0;
     if (r.has_success)
-        c->served_ms = clock_mono_ms();
+        c->patient_until_ms = clock_mono_ms() + patience_ms(c);
     bool must_fail_over = rc != 0;
     if (rc == 0 && r.trouble.code != 0) {
         *e = r.trouble;

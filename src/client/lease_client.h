@@ -49,10 +49,10 @@ struct lease_client {
     struct client client;
     char machine[MACHINE_TEXT_SIZE];
     struct backoff backoff;
-    uint64_t due_ms;       /* clock_mono_ms of the next renewal or, without a connection, of the next attempt */
-    uint64_t heartbeat_ms; /* clock_mono_ms of the next HEARTBEAT, or UINT64_MAX until the next sync */
-    uint64_t probe_ms;     /* clock_mono_ms of the next probe of a port, or UINT64_MAX */
-    uint64_t served_ms;    /* clock_mono_ms of the latest successful request on this connection, or 0 */
+    uint64_t due_ms;           /* clock_mono_ms of the next renewal or, without a connection, of the next attempt */
+    uint64_t heartbeat_ms;     /* clock_mono_ms of the next HEARTBEAT, or UINT64_MAX until the next sync */
+    uint64_t probe_ms;         /* clock_mono_ms of the next probe of a port, or UINT64_MAX */
+    uint64_t patient_until_ms; /* clock_mono_ms at which to give up on an overloaded server */
     uint64_t renew_ms; /* the interval that the shortest lease needs; UINT64_MAX at first, and the user may lower it */
     uint32_t timeout_ms;  /* the basis of options.timeout_ms; the user may lower it */
     size_t n_unanswered;  /* servers that have failed to reply since the latest prompt renewal */

@@ -149,7 +149,7 @@ def test_an_agent_waits_for_overloaded_servers_but_not_for_a_dead_host(site):
     wait_until(lambda: site.is_overloaded(chosen))
     stays(site.serves, 2.5)  # The next heartbeat tells the agent.
     chosen.signal(signal.SIGSTOP)
-    stays(lambda: "server_failed" not in agent.log(), STALL_S)
+    stays(lambda: "server_failed" not in agent.log(), 3)  # Its kernel has acknowledged the request.
     site.network.cut(number)
     agent.wait_log("request timed out")  # That is ETIMEDOUT: the kernel gave up before the agent would have.
     chosen.signal(signal.SIGCONT)

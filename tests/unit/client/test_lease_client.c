@@ -405,11 +405,20 @@ static void register_at_overloaded_server(void)
 static void overloaded_server_gets_ten_seconds_until_it_has_caught_up(void **state)
 {
     register_at_overloaded_server();
-    net_a->reply_ms = 9000;
+    net_a->reply_ms = 4000; /* for the heartbeat, and again for the renewal */
     assert_sends(step_when_due(), "a: RENEW web 1 HOLDER h; ");
     net_a->reply_ms = 0;
     net_reply("a: HEARTBEAT", "*2\r\n:0\r\n#f");
     assert_int_equal(patience_ms(), 2500);
+}
+
+static void slow_heartbeats_do_not_prolong_the_wait(void **state)
+{
+    register_at_overloaded_server();
+    uint64_t served_ms = fake_now_ms;
+    net_a->reply_ms = 6000;
+    assert_int_equal(step_when_due(), ERR_IO);
+    assert_int_equal(fake_now_ms - served_ms, 10000);
 }
 
 static void overloaded_server_may_be_unavailable_for_ten_seconds(void **state)
@@ -549,6 +558,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(unavailable_server_is_kept_if_it_handles_something_or_is_alone, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(overloaded_server_gets_ten_seconds_until_it_has_caught_up, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(slow_heartbeats_do_not_prolong_the_wait, set_up, tear_down),
         cmocka_unit_test_setup_teardown(overloaded_server_may_be_unavailable_for_ten_seconds, set_up, tear_down),
         cmocka_unit_test_setup_teardown(lost_connection_is_reported_before_other_trouble, set_up, tear_down),
         cmocka_unit_test_setup_teardown(failed_preparation_sends_nothing_and_selects_the_next_server, set_up,
