@@ -786,7 +786,7 @@ static const struct outcome {
     {NAMED(blocked_hosts_survive_rejected_probes), EVERYWHERE},
     {NAMED(clients_that_wait_their_turn_stay), EVERYWHERE},
     {NAMED(a_backlog_does_not_hide_a_dead_host), EVERYWHERE},
-    {NAMED(a_host_that_stays_dead_is_not_excused), IN_CLUSTER},
+    {NAMED(a_host_that_stays_dead_is_not_excused), EVERYWHERE},
     {NAMED(a_lasting_overload_still_removes_a_silent_host), EVERYWHERE},
     {NAMED(one_returning_client_does_not_prolong_a_flood), EVERYWHERE},
     {NAMED(a_block_keeps_both_kinds_of_check), AT_AGENT},

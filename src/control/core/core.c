@@ -18,6 +18,7 @@
 
 #include "base/must.h"
 #include "base/xalloc.h"
+#include "model/registry/backlog.h"
 #include "model/registry/override/override.h"
 
 #define QUEUE_IDLE_MAX      4096 /* An empty queue shrinks to this capacity after a burst. */
@@ -482,6 +483,8 @@ static void run_suspicion_task(struct core *c, struct suspicion_task *task, cons
 static void run_suspicion_tasks(struct core *c, const struct loop_time *t)
 {
     struct suspicion_task task;
+    if (registry_has_backlog(c->deps.registry, t->now_ms))
+        suspicions_note_backlog(c->suspicions);
     for (size_t n = 0; n < PROBE_BATCH && suspicions_next_task(c->suspicions, t->now_ms, &task); n++)
         run_suspicion_task(c, &task, t);
 }

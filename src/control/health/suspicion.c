@@ -96,7 +96,7 @@ struct suspicions {
     struct wheel heartbeats, pauses; /* Of client_watch.late and address_watch.next_syn. */
     struct list clients, notices;
     struct fair_queue waiting;
-    bool is_clustered;
+    bool probes_unheard; /* Clients whose heartbeats this node does not get have first probes too. */
     struct probe_budget budget;
     struct check_spec *port_probe;
     uint64_t seed, last_probe;
@@ -111,7 +111,7 @@ struct suspicions *suspicions_new(uint64_t seed, bool is_clustered)
     s->seed = seed;
     wheel_init(&s->heartbeats, 0);
     wheel_init(&s->pauses, 0);
-    s->is_clustered = is_clustered;
+    s->probes_unheard = is_clustered;
     fair_init(&s->waiting, 0, seed);
     list_init(&s->clients);
     list_init(&s->notices);
@@ -205,7 +205,7 @@ static void enter(struct suspicions *s, struct address_watch *w, enum phase phas
         fair_push(w->client->share, &w->waiting);
 }
 
-/* Starts the first probe of another port if it is needed, and if this node may later have a reason for a burst. */
+/* Starts the first probe of another port if it is needed, and if this node may have a use for the result. */
 static void consider_first_probe(struct suspicions *s, struct address_watch *w)
 {
     if (w->phase != PHASE_IDLE)
@@ -214,7 +214,7 @@ static void consider_first_probe(struct suspicions *s, struct address_watch *w)
     LIST_FOR_EACH (const struct port_watch, port, &w->proven, link)
         n_proven++;
     bool is_needed = !list_is_empty(&w->untried) && n_proven + w->n_failed < PROVEN_MAX;
-    if (is_needed && (s->is_clustered || wheel_is_armed(&w->client->late))) {
+    if (is_needed && (s->probes_unheard || wheel_is_armed(&w->client->late))) {
         enter(s, w, PHASE_FIRST_PROBE);
     } else if (n_proven == 0 && w->n_failed > 0 && !wheel_is_armed(&w->next_syn)) {
         w->retry_ms = backoff_double(w->retry_ms, RETRY_MIN_MS, RETRY_MAX_MS);
@@ -448,6 +448,15 @@ void suspicions_node_failed(struct suspicions *s)
     LIST_FOR_EACH (struct client_watch, client, &s->clients, link)
         if (!wheel_is_armed(&client->late))
             start_bursts(s, client);
+}
+
+void suspicions_note_backlog(struct suspicions *s)
+{
+    if (s->probes_unheard)
+        return;
+    s->probes_unheard = true;
+    MAP_FOR_EACH (struct address_watch, w, &s->watches, node)
+        consider_first_probe(s, w);
 }
 
 bool suspicions_hear(const struct host_client *client)

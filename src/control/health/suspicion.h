@@ -44,6 +44,8 @@ uint32_t suspicions_heartbeat(struct suspicions *s, struct host_client *client, 
 void suspicions_disconnected(struct suspicions *s, const struct host_client *client);
 /* Treats every client that this node does not hear as late, because it may have used another node that has failed. */
 void suspicions_node_failed(struct suspicions *s);
+/* Makes a standalone server probe the hosts that it has not heard, so that the backlog excuses no dead one. */
+void suspicions_note_backlog(struct suspicions *s);
 bool suspicions_hear(const struct host_client *client); /* Its heartbeats reach this node on time. */
 bool suspicions_include(const struct instance *i);
 
