@@ -48,12 +48,15 @@ const char *departure_describe(const struct render_context *context, const struc
     duration_format_approx(render_age_ms(context, c->wall_us), age);
     bool may_be_earlier = changelog_has_dropped(context->changelog, c->revision, is_same_service, c->service);
     const char *which = may_be_earlier ? "An" : "The last";
+    char host[sizeof(" on ") + NODE_NAME_MAX] = "";
+    if (c->host_name != NULL && !host_is_loopback(c->host_name))
+        snprintf(host, sizeof(host), " on %s", c->host_name);
     if (c->actor != NULL)
-        snprintf(out, DEPARTURE_TEXT_MAX, "%s instance of %s, %s at %s, was deregistered %s ago by %s.", which,
-                 c->service, c->id, c->address, age, describe_client(c->actor, client));
+        snprintf(out, DEPARTURE_TEXT_MAX, "%s instance of %s, %s%s at %s, was deregistered %s ago by %s.", which,
+                 c->service, c->id, host, c->address, age, describe_client(c->actor, client));
     else /* Its service file is gone, or a resync has not found it. The latter does not show why. */
         snprintf(out, DEPARTURE_TEXT_MAX,
-                 "%s instance of %s, %s at %s, left the registry %s ago; no client is on record for that.", which,
-                 c->service, c->id, c->address, age);
+                 "%s instance of %s, %s%s at %s, left the registry %s ago; no client is on record for that.", which,
+                 c->service, c->id, host, c->address, age);
     return out;
 }

@@ -32,6 +32,7 @@ struct change {
     const char *id;
     const char *address;    /* See spec_address. */
     const char *check_tags; /* See spec_check_tags. */
+    const char *host_name;  /* The HOST_NAME that a deregistered instance stated, or NULL. */
 };
 
 /* Storage for the strings that a change derives from a spec. */

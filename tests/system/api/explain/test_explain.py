@@ -162,6 +162,13 @@ def test_deregistration_of_the_last_instance_is_explained(server):
     assert "deregistered" not in s.cli("explain", "db").stdout
 
 
+def test_deregistration_names_the_host(server):
+    s = server()
+    register(s, "db", "a", "HOST_NAME", "db1")
+    s.call("DEREGISTER", "db", "a")
+    assert explain(s, "db")[-1].startswith("The last instance of db, a on db1 at 10.0.0.5, was deregistered")
+
+
 def test_removed_service_file_is_not_blamed_on_a_client(server, tmp_path):
     (tmp_path / "db.json").write_text('{"service": {"name": "db", "address": "10.0.0.5", "port": 5432}}')
     s = server(options={"registry.services_dir": tmp_path})
