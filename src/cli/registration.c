@@ -134,6 +134,11 @@ int registration_set_endpoint(const struct cli *cli, struct registration *r, con
     return cli_usage(cli, "missing port: expected a number, as in 10.0.0.5:8080 or [2001:db8::5]:8080");
 }
 
+bool registration_has_address_as_service(const struct registration *r)
+{
+    return address_is_ip(r->service) && (r->address == NULL || !address_is_ip(r->address));
+}
+
 void registration_describe(const struct registration *r, const struct reply *reply, bool is_json, enum registered_as as,
                            struct buf *out)
 {

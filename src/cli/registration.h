@@ -50,6 +50,8 @@ void registration_set_service(struct registration *r, char *name);
  * address; either may be NULL. Both may then point into `r`. Prints an error and returns CLI_USAGE if the port is
  * missing or a part is given twice. Call it after all options. */
 int registration_set_endpoint(const struct cli *cli, struct registration *r, const char *address, const char *port);
+/* Returns true if the service is an IP address and the address is none, which is evidently a mistake. */
+bool registration_has_address_as_service(const struct registration *r);
 enum registered_as { REGISTERED_ONCE, REGISTERED_FIRST, REGISTERED_AGAIN }; /* The last two are events of --keep. */
 /* Appends a line about the reply to REGISTER, which must be a list of at least three items. */
 void registration_describe(const struct registration *r, const struct reply *reply, bool is_json, enum registered_as as,

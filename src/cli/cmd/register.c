@@ -86,12 +86,12 @@ static int register_own_address(struct cli *cli, struct registration r, bool sho
 /* In the order of the command line. */
 enum operand_kind { OPERAND_SERVICE, OPERAND_ADDRESS, OPERAND_PORT, N_OPERAND_KINDS };
 
-/* A host name cannot be told from a service. */
+/* Host names other than localhost cannot be told from a service. */
 static enum operand_kind guess_kind(const char *operand)
 {
     if (endpoint_is_port(operand))
         return OPERAND_PORT;
-    if (address_is_ip(operand) || strchr(operand, ':') != NULL)
+    if (address_is_ip(operand) || host_is_loopback(operand) || strchr(operand, ':') != NULL)
         return OPERAND_ADDRESS;
     return OPERAND_SERVICE;
 }
@@ -141,9 +141,13 @@ int cli_cmd_register(struct cli *cli, struct args *a)
     const char *address = a->n_operands == 3 ? a->operands[1] : NULL;
     if (registration_set_endpoint(cli, &r, address, a->operands[a->n_operands - 1]) != CLI_OK)
         return CLI_USAGE;
-    if (address_is_ip(a->operands[0]) && (r.address == NULL || !address_is_ip(r.address)))
-        return cli_usage(cli, "missing service name before the address %s", a->operands[0]);
     registration_set_service(&r, a->operands[0]);
+    if (registration_has_address_as_service(&r)) {
+        if (r.address == NULL)
+            return cli_usage(cli, "missing service name before the address %s", r.service);
+        return cli_usage(cli, "wrong order of arguments; write `rollcall register %s %s %s%s`", r.address, r.service,
+                         r.port, r.is_udp ? "/udp" : "");
+    }
     if (r.address == NULL)
         return register_own_address(cli, r, should_keep);
     if (should_keep)

@@ -110,6 +110,8 @@ static int read_options(struct run *r, struct args *a)
         return cli_usage(r->cli, "--service and --port are required");
     if (registration_set_endpoint(r->cli, registration, registration->address, registration->port) != CLI_OK)
         return CLI_USAGE;
+    if (registration_has_address_as_service(registration))
+        return cli_usage(r->cli, "--service takes a name; for the address, write --address %s", registration->service);
     if (registration->is_udp)
         r->wait_port_ms = 0;
     if (a->dashes < 0 && a->at < a->argc)

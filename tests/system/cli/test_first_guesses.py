@@ -70,9 +70,12 @@ def test_register_shows_the_right_order(server):
     fails(s, "register --keep 10.0.0.7:8080 api", USAGE, "`rollcall register api 10.0.0.7:8080`")
     fails(s, "register 2001:db8::7 api 53/udp", USAGE, "`rollcall register api 2001:db8::7 53/udp`")
     fails(s, "register 8080 api", USAGE, "`rollcall register api 8080`")
-    fails(s, "register 10.0.0.7 api:8080", USAGE, "missing service name")
+    fails(s, "register 10.0.0.7 api:8080", USAGE, "`rollcall register api 10.0.0.7 8080`")
+    fails(s, "register localhost api 8080", USAGE, "`rollcall register api localhost 8080`")
+    fails(s, "run --service 10.0.0.7 --port 80 -- true", USAGE, "--address 10.0.0.7")
     assert s.call("LIST") == []
-    for typed in ("404 10.0.0.7 80", "404 10.0.0.7:80", "404 80", "404 web.service.local 80", "a web.service.local:80"):
+    for typed in ("404 10.0.0.7 80", "404 10.0.0.7:80", "404 80", "404 web.service.local 80", "a web.service.local:80",
+                  "a localhost 80", "localhost 10.0.0.7 80"):
         assert run(s, f"register {typed}").returncode == 0, typed
 
 

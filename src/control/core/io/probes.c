@@ -269,8 +269,11 @@ static int verify_targets(void *arg, const struct event *ev, struct err *e)
         if (strcasecmp(address, "localhost") == 0 && target_denial(&t, "::1", t.port) != NULL)
             address = "127.0.0.1";
         const char *denial = target_denial(&t, address, t.port);
-        if (denial != NULL)
-            return err_set(e, ERR_BADARG, "check \"%.100s\" is %s", check_label(job.check_spec, label), denial);
+        if (denial == NULL)
+            continue;
+        bool misses_instance = host_is_loopback(address) && !host_is_loopback(t.instance);
+        return err_set(e, ERR_BADARG, "check \"%.100s\" is %s%s", check_label(job.check_spec, label), denial,
+                       misses_instance ? "; to probe the instance, omit the host, as in tcp://:PORT" : "");
     }
     return 0;
 }

@@ -102,6 +102,21 @@ def test_remote_client_cannot_probe_loopback(server, access, app, admin, start_n
         assert register(s, "api", app, Address="127.0.0.1", Author="local:ops", Check=check) == 400
 
 
+def test_no_spelling_of_localhost_lets_a_remote_client_probe_it(server, start_network):
+    here, there = start_network(2)
+    s = server(options={"registry.insecure": "yes"}, registry=f"{here.address}:0")
+    with ScriptedTarget() as t, there:
+        port = t.endpoint.split(":")[1]
+        with pytest.raises(redis.ResponseError, match="omit the host"):
+            call(s, None, "REGISTER", "web", there.address, 9, "CHECK", "http://localhost")
+        assert "omit the host" not in rejection(s, None, "http://localhost")  # The instance is on loopback too.
+        for scheme in "http", "tcp":
+            assert LOOPBACK in probe(s, None, f"{scheme}://a.localhost:{port}")
+            found = probe(s, None, f"{scheme}://LOCALHOST.:{port}")
+            assert LOOPBACK in found or "resolve" in found  # That depends on the resolver.
+        assert not t.requests
+
+
 def test_remote_client_cannot_use_the_shared_settings(server, tmp_path, start_network):
     settings = "[notify ops]\ntype = webhook\nurl = http://127.0.0.1:9/hunter2\n"
     here, there = start_network(2)
