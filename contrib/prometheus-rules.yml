@@ -3,12 +3,18 @@
 groups:
   - name: rollcall
     rules:
-      # The servers' own alerts, as `rollcall alerts` lists them.
+      # The servers' own alerts, as `rollcall alerts` lists them, except those that a server's reboot raises.
       - alert: RollcallAlert
         expr: |
           max by (job, name, severity, service, subject) (
+            (
+              # The outage of a service stands for its other alerts.
+              rollcall_alert{name="service_down"}
+              or rollcall_alert{scope="shared", subject!~"node .*|etcd members"}
+                unless on (job, instance, service) rollcall_alert{name="service_down"}
+            )
             # A node that is not ready has an outdated view of the cluster, which counts only if no node is ready.
-            (rollcall_alert{scope="shared"} unless on (job, instance) (rollcall_ready == 0 and on (job) rollcall_ready == 1))
+            unless on (job, instance) (rollcall_ready == 0 and on (job) rollcall_ready == 1)
             or rollcall_alert{scope="own"}
             # An alert lasts while no server responds, so that a restart does not send it again.
             or (ALERTS{alertname="RollcallAlert", alertstate="firing"} and on (job) max by (job) (up) == 0)
@@ -20,22 +26,26 @@ groups:
             {{ with printf "rollcall_alert{job=%q, service=%q, subject=%q}" $labels.job $labels.service $labels.subject | query -}}
             {{ with first . | label "address" }}{{ . }}: {{ end }}{{ first . | label "reason" }}
             {{- end }}
-      # A server that Prometheus cannot scrape, unless the other nodes already report it as "node NAME".
       - alert: RollcallServerDown
-        expr: |
-          (up{job=~"(?i).*rollcall.*"} == 0 or (up == 0 and on (job) last_over_time(rollcall_build_info[1w])))
-          unless on (job, instance) (
-            label_replace(last_over_time(rollcall_build_info[1w]), "subject", "node $1", "node", "(.*)")
-            and on (job, subject) ALERTS{alertname="RollcallAlert"}
-          )
+        expr: up{job=~"(?i).*rollcall.*"} == 0 or (up == 0 and on (job) last_over_time(rollcall_build_info[1w]))
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "The rollcall server {{ $labels.instance }} is down, or Prometheus cannot scrape it."}
-      # A drain is no failure, so the servers raise no alert for it.
+      # What only the cluster can see: all targets work, but an etcd member or a node that is no target does not.
+      - alert: RollcallMemberDown
+        expr: |
+          max by (job, subject) (rollcall_alert{subject=~"node .*|etcd members"})
+          unless on (job) (up == 0 or rollcall_ready == 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The cluster lacks a member ({{ $labels.subject }}); see `rollcall status cluster`."}
+      # A drain is no failure, so the servers raise no alert for it. Like RollcallAlert, this one outlasts a restart.
       - alert: RollcallServiceDrained
         expr: |
           sum by (job, service) (rollcall_service_instances{state!~"draining|maintenance"}) == 0
           unless on (job, service) (rollcall_alert{name="service_down"} or rollcall_service_silenced)
+          or max by (job, service) (ALERTS{alertname="RollcallServiceDrained", alertstate="firing"})
+            and on (job) max by (job) (up) == 0
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.service }} has no instance that is not drained."}

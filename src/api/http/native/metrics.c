@@ -7,6 +7,7 @@
 #include "base/hash.h"
 #include "base/text/cstr.h"
 #include "control/notify/announcement.h"
+#include "control/notify/text.h"
 
 #define LABELLED_MAX      1000 /* services with their own series, and likewise alerts */
 #define TOKEN_SLOTS       1024 /* Token names are hashed to this many counters. */
@@ -164,7 +165,10 @@ static void emit_alert(const struct http_server *server, const struct alert *ale
         subject = announcement_subject(alert, server->nodes->self->name, announced);
     if (alert_event_is_about_instance(event) && event->spec != NULL)
         spec_address(event->spec, address);
-    CSTR_COPY(reason, event->reason);
+    if (event->reason[0] == '\0' && event->subject != NULL) /* The kind says it all, as for an expiry. */
+        notify_describe(event, reason, sizeof(reason));
+    else
+        CSTR_COPY(reason, event->reason);
     metric_sample(sink, 1, "name", alert_kind_name(event->kind), "severity", alert_severity_name(alert->severity),
                   "service", cstr_or_empty(event->service), "subject", subject, "scope", is_own ? "own" : "shared",
                   "address", address, "reason", reason, NULL);

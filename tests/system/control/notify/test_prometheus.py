@@ -73,6 +73,13 @@ def test_series_follow_alerts_and_silences(server):
     assert exported(s) == []
 
 
+def test_series_of_an_expiry_has_a_reason(server):
+    s = server()
+    register(s, "web", "spare")
+    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "TTL", 1)
+    wait_until(lambda: [a["reason"] for a in series(s)] == ["a has not renewed its lease"])
+
+
 @pytest.mark.invariant
 def test_series_respect_rights(server, tmp_path):
     tokens = tmp_path / "tokens"
@@ -202,9 +209,13 @@ def test_rules_for_services(server, tmp_path):
     register(s, "quiet2", "a")
     for service in "mail", "quiet2":
         s.call("DEREGISTER", service, "a", "CRASHED")
-    lasting = [alert(service="mail"), alert(service="mail", subject="a")]
-    t.phase(45, nodes, lasting)
-    t.phase(600, nodes, [*lasting, alert("ServiceDrained", service="db")])
+    down, drained = alert(service="mail"), alert("ServiceDrained", service="db")
+    t.phase(45, nodes, [down])
+    t.phase(600, nodes, [down, drained])
+    t.phase(60, dict.fromkeys(nodes), [down, drained])  # A restart repeats neither.
+    t.phase(15, nodes, [down, drained])
+    s.call("DRAIN", "db", "a", "OFF")
+    t.phase(15, nodes, [down])
     t.verify(tmp_path)
 
 
@@ -266,14 +277,48 @@ def test_rules_for_a_cluster(cluster, tmp_path):
         wait_until(lambda: "degraded /etcd" in exported(b))
         register(a, "web", "x")
         wait_until(lambda: exported(a) == [expected[1], "degraded /node b"])
-        t.phase(600, nodes, [certificate, alert(subject="node b"), alert("NotReady", instance="b")])
-        t.phase(600, {"a": a, "b": None}, [certificate, alert(subject="node b")])
+        t.phase(600, nodes, [certificate, alert("NotReady", instance="b")])
+        t.phase(600, {"a": a, "b": None}, [certificate, alert("ServerDown", instance="b")])
         proxy.unblock()
         wait_until(lambda: exported(a) == exported(b) == expected[1:])
 
         c.etcd.members[0].kill()
         wait_until(lambda: all("degraded /etcd" in exported(node) for node in c))
         t.phase(600, nodes, [certificate, alert(subject="etcd")])
+    t.verify(tmp_path)
+
+
+@pytest.mark.third_party
+@pytest.mark.seconds(60)
+def test_rules_for_a_node_that_is_down(cluster, server, tmp_path):
+    c, t = cluster(nodes=0, options=SHORT), Timeline()
+    a, b = c.add_leader("a"), c.add("b")
+    b.kill()
+    wait_until(lambda: exported(a) == ["degraded /node b"], 15 + TIMEOUT_S)
+    unaware, down = server(), [alert("ServerDown", instance="b")]
+
+    t.phase(285, {"a": a, "b": None}, [])  # It reboots, and the scrape of the other node lags.
+    t.phase(15, {"a": a, "b": unaware}, [])
+    t.phase(15, {"a": unaware, "b": unaware}, [])
+
+    t.phase(330, {"a": a, "b": None}, down)  # It dies before Prometheus has learned its name.
+    t.phase(60, {"a": unaware, "b": None}, down)  # The other node restarts, and forgets it.
+
+    t.phase(285, {"a": a}, [])  # It is no target.
+    t.phase(45, {"a": a}, [alert("MemberDown", subject="node b")])
+    t.verify(tmp_path)
+
+
+@pytest.mark.third_party
+def test_rules_for_an_etcd_member_that_is_down(server, tmp_path):
+    """`rollcall cluster` puts a member on each server's host, so both go down together."""
+    s, t = server(), Timeline()
+    t.phase(285, {"a": s, "b": None}, [])
+    t.phase(315, {"a": s, "b": None}, [alert("ServerDown", instance="b")])
+    t.phase(285, {"a": s, "b": s}, [])
+    t.phase(45, {"a": s, "b": s}, [alert("MemberDown", subject="etcd members")])
+    labels = 'job="dns",instance="a",name="degraded",severity="warning",scope="shared",subject="etcd members"'
+    t.values[f"rollcall_alert{{{labels}}}"] = dict.fromkeys(range(t.n_steps), "1")
     t.verify(tmp_path)
 
 
@@ -340,14 +385,14 @@ def test_prometheus_names_dead_hosts_and_a_dead_server(cluster, start_agent, tmp
             c[2].kill()
             expected = [f"degraded: host {address} (its agent or a client has stopped renewing instances on "
                         for address in addresses[:2]]
-            expected.append("degraded: node c (the node left the cluster or its etcd session expired)")
+            expected.insert(0, f"The rollcall server {c[2].http} is down")
 
             def is_as_expected():
                 found = firing()
                 return len(found) == len(expected) and all(map(str.startswith, found, expected))
 
             try:
-                wait_until(is_as_expected, 120)
-                stays(is_as_expected, 330 if speed == 1 else 1)  # until the leases and the five minutes are over
+                wait_until(is_as_expected, 360 / speed + 60)
+                stays(is_as_expected, 60 if speed == 1 else 1)
             finally:
                 print(firing())
