@@ -31,6 +31,10 @@ static int check_reply(const char *request, struct reply *r)
 {
     if (r->type != REPLY_ERROR)
         return CLI_OK;
+    if (reply_is_error(r, "BADARG unknown command")) { /* The server's suggestion is for a mistyped one. */
+        reply_fini(r);
+        return cli_fail(CLI_REFUSED, "the server is too old to know %s; upgrade the servers first", request);
+    }
     int status = cli_fail(CLI_REFUSED, "%s failed: %s", request, r->text);
     if (reply_is_error(r, "NOAUTH"))
         fputs("rollcall: specify a credential with --token-file, --password-file, ROLLCALL_TOKEN_FILE, or "

@@ -204,6 +204,14 @@ static void a_dismissal_fails_if_nothing_matches(void **state)
     expect("alerts dismiss web", CLI_REFUSED, "> ALERTS DISMISS web *\n" DENIED);
 }
 
+static void a_command_that_the_server_lacks_asks_for_an_upgrade(void **state)
+{
+    expect("hosts", CLI_REFUSED,
+           "> HOSTS\n< -BADARG unknown command \"HOSTS\"; did you mean HOST?\n"
+           "rollcall: the server is too old to know HOSTS; upgrade the servers first\n");
+    expect("hosts", CLI_REFUSED, "> HOSTS\n" DENIED);
+}
+
 #define ALREADY_GONE   "> DEREGISTER web a\n< 0\n> LIST web\n< []\n> ALERTS DISMISS web a\n"
 #define NOT_REGISTERED "instance a of service web was not registered\nrollcall: run `rollcall ls SERVICE` ...\n"
 
@@ -423,6 +431,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(invalid_command_lines_send_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(alerts_are_listed_with_their_notes, setup, teardown),
         cmocka_unit_test_setup_teardown(a_dismissal_fails_if_nothing_matches, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_command_that_the_server_lacks_asks_for_an_upgrade, setup, teardown),
         cmocka_unit_test_setup_teardown(deregister_ends_the_alert_of_an_instance_that_is_gone, setup, teardown),
         cmocka_unit_test_setup_teardown(a_host_drains_itself_by_the_address_of_its_connection, setup, teardown),
         cmocka_unit_test_setup_teardown(ls_counts_the_issues_of_a_service, setup, teardown),
