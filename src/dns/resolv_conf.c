@@ -81,6 +81,8 @@ void resolv_conf_read_line(char *line, struct resolv_conf *r)
                 r->ndots = (unsigned)number_at_start(word + 6);
             else if (ascii_has_prefix(word, "timeout:"))
                 r->timeout_s = (unsigned)number_at_start(word + 8);
+            else if (strcmp(word, "rotate") == 0)
+                r->rotates = true;
     }
 }
 

@@ -23,6 +23,7 @@ struct resolv_conf {
     char search[1024];                /* domains enclosed in spaces: " corp.example service.local " */
     unsigned ndots;
     unsigned timeout_s;          /* 0 if it is not set */
+    bool rotates;                /* lookups begin with each server in turn */
     bool is_from_networkmanager; /* a comment mentions NetworkManager */
 };
 

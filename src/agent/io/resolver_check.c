@@ -41,8 +41,9 @@ static void end_attempt(struct resolver_check *c)
 static void finish(struct resolver_check *c, enum lookup_state state)
 {
     const char *fault = lookup_state_fault(state);
+    size_t culprit = state == LOOKUP_BYPASSED ? (c->n_attempts - 1) % count_servers(c) : 0;
     if (fault != NULL && state != c->result.state)
-        log_event(LOG_LEVEL_WARN, "resolver_failed", "reason", fault, "first_name_server", c->conf.servers[0], "remedy",
+        log_event(LOG_LEVEL_WARN, "resolver_failed", "reason", fault, "name_server", c->conf.servers[culprit], "remedy",
                   "run `sudo rollcall doctor`", NULL);
     else if (state == LOOKUP_FRESH && lookup_state_fault(c->result.state) != NULL)
         log_event(LOG_LEVEL_INFO, "resolver_recovered", NULL);
@@ -66,10 +67,18 @@ static int send_query(const struct resolver_check *c, const char *server)
     return fd;
 }
 
+/* With `options rotate`, each server gets its share of the lookups, so one fresh response is not enough. */
+static bool needs_attempt(const struct resolver_check *c)
+{
+    if (c->has_fresh_response)
+        return c->conf.rotates && c->n_attempts < count_servers(c);
+    return c->n_attempts < ATTEMPTS;
+}
+
 static void attempt_next(struct resolver_check *c)
 {
     end_attempt(c);
-    while (c->n_attempts < ATTEMPTS) {
+    while (needs_attempt(c)) {
         int fd = send_query(c, c->conf.servers[c->n_attempts % count_servers(c)]);
         c->n_attempts++;
         if (fd < 0)
@@ -80,7 +89,7 @@ static void attempt_next(struct resolver_check *c)
         ev_timer_start(c->loop, &c->timeout);
         return;
     }
-    finish(c, LOOKUP_FAILING);
+    finish(c, c->has_fresh_response ? LOOKUP_FRESH : LOOKUP_FAILING);
 }
 
 static void on_timeout(struct ev_loop *loop, ev_timer *watcher, int revents)
@@ -94,11 +103,12 @@ static void on_readable(struct ev_loop *loop, ev_io *watcher, int revents)
     uint8_t response[DNS_UDP_MAX];
     ssize_t len = recv(watcher->fd, response, sizeof(response), 0);
     enum lookup_state state = len < 0 ? LOOKUP_FAILING : host_lookup_judge(c->query, response, (size_t)len);
-    if (state == LOOKUP_FAILING) {
-        attempt_next(c);
-    } else if (state != LOOKUP_UNKNOWN) {
+    if (state == LOOKUP_BYPASSED) {
         end_attempt(c);
         finish(c, state);
+    } else if (state != LOOKUP_UNKNOWN) {
+        c->has_fresh_response |= state == LOOKUP_FRESH;
+        attempt_next(c);
     }
 }
 
@@ -132,6 +142,7 @@ static void on_due(struct ev_loop *loop, ev_timer *watcher, int revents)
     file_read_start("/etc/resolv.conf", 0, text, sizeof(text));
     resolv_conf_read(text, &c->conf);
     c->n_attempts = 0;
+    c->has_fresh_response = false;
     attempt_next(c);
 }
 

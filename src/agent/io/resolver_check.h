@@ -1,6 +1,6 @@
 /* Tests whether the host's programs get fresh responses from a server, if `rollcall resolver enable` has run. It asks
- * the name servers of resolv.conf in order, as the C library does, and logs each change of the result. It never blocks.
- * Event loop's thread only. */
+ * the name servers of resolv.conf in order, as the C library does, or all of them with `options rotate`. It logs each
+ * change of the result, and never blocks. Event loop's thread only. */
 #ifndef AGENT_IO_RESOLVER_CHECK_H
 #define AGENT_IO_RESOLVER_CHECK_H
 
@@ -25,6 +25,7 @@ struct resolver_check {
     struct lookup_result result;
     struct resolv_conf conf;
     unsigned n_attempts;
+    bool has_fresh_response; /* in this lookup */
     uint8_t query[HOST_LOOKUP_MAX];
     size_t query_len;
 };

@@ -11,6 +11,7 @@ from waiting import wait_until
 pytestmark = pytest.mark.third_party
 
 LOG = "/run/agent.log"
+LOCAL, REFUSING = "127.0.0.80", "127.0.0.99"
 
 
 @pytest.fixture
@@ -76,6 +77,16 @@ def test_faults_are_logged_and_reported(site, has_resolved):
     site.host.run(f"nft flush ruleset; {ENABLE}")  # as the guide says
     start_agent(site)
     wait_for_state(site, "fresh")
+
+
+def test_a_second_name_server_counts_only_if_programs_ask_it(site):
+    site.host.run(ENABLE)
+    for second, options, state in ((ROUTER, "rotate", "bypassed"), (ROUTER, "ndots:1", "fresh"),
+                                   (ROUTER, "ndots:1 rotate", "bypassed"), (REFUSING, "rotate", "fresh")):
+        site.write("/etc/resolv.conf", f"options {options}\nnameserver {LOCAL}\nnameserver {second}\n")
+        start_agent(site)
+        wait_for_state(site, state)
+        assert (f"name_server={ROUTER}" in site.host.path(LOG).read_text()) == (state == "bypassed")
 
 
 @pytest.mark.soak
