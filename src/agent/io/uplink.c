@@ -19,6 +19,7 @@
 #include "base/log.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
+#include "model/registry/host_name.h"
 #include "platform/sys/thread.h"
 
 #define REPORT_MS      20000 /* how often an unchanged report is repeated */
@@ -196,8 +197,8 @@ static void log_report_reply(struct uplink *u, const struct reply *r)
     const char *holder = reply_text(r, "");
     if (holder[0] != '\0' && strcmp(holder, u->name_holder) != 0)
         log_event(LOG_LEVEL_WARN, "host_name_taken", "name", u->options.host_name, "holder", holder, "impact",
-                  "this host has no name in DNS, and takes it whenever the other is away", "remedy",
-                  "rename one of them, and restart its agent", NULL);
+                  "this host has no name in DNS, and takes it whenever the other is away", "remedy", HOST_RENAME_ADVICE,
+                  NULL);
     CSTR_COPY(u->name_holder, holder);
     u->is_report_refused = false;
 }

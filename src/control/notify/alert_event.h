@@ -111,6 +111,7 @@ struct condition {
     bool names_node;      /* the subject already names this node, so an announcement need not add it */
     bool is_removed;      /* the component no longer exists; `reason` must be NULL */
     bool has_new_cause;   /* `reason` replaces that of an alert that is already raised */
+    bool updates_reason;  /* the same, but without an event, because only details may have changed */
     uint64_t excluded;    /* mask of the notifiers through which another node reports the condition */
     const char *reason;   /* description of the fault, or NULL if the component is healthy */
 };

@@ -1,6 +1,6 @@
 /* An agent repeats its report, so a lost write or a wrong deletion heals by itself. A saved report is one line:
  *
- *     TOKEN NAME ADDRESS VERSION LOOKUP FAULT_S PRESENT_UNTIL_S
+ *     TOKEN NAME ADDRESS VERSION LOOKUP FAULT_S RIVAL_S PRESENT_UNTIL_S
  *
  * It names no node and no time of hearing, so neither a repetition nor a move to another node changes it. */
 #include "control/notify/host_reports.h"
@@ -30,16 +30,17 @@
 #define ABSENT_MS      60000 /* three missed reports */
 #define DEPARTED_MS    (3600 * 1000)
 #define DAY_S          (24 * 3600)
-#define FAULT_WAIT_S   30    /* It outlasts one failed lookup, and lets all hosts notice a shared fault. */
-#define RIVAL_WAIT_MS  60000 /* A replaced machine has lost its instances by then. */
-#define SINGLE_MAX     10    /* The lookups of more hosts than this are one alert. */
-#define RAISED_MAX     30    /* No further name raises an alert. */
+#define FAULT_WAIT_S   30 /* It outlasts one failed lookup, and lets all hosts notice a shared fault. */
+#define RIVAL_WAIT_S   60 /* A machine that was replaced, or got a new address, has lost its old instances by then. */
+#define SINGLE_MAX     10 /* The lookups of more hosts than this are one alert. */
+#define RAISED_MAX     30 /* No further name raises an alert. */
 #define SHARED_SUBJECT "resolvers"
 
 struct saved_report {
     char token[WORD_MAX + 1], name[WORD_MAX + 1], address[WORD_MAX + 1], version[WORD_MAX + 1];
     enum lookup_state lookup;
     uint64_t fault_s; /* Unix time since which `lookup` has been a fault, or 0. */
+    uint64_t rival_s; /* Unix time since which another host has had the name, or 0. */
     /* In a cluster, only instances show the other nodes that an agent runs. One without any counts until this time. */
     uint64_t present_until_s;
 };
@@ -55,7 +56,6 @@ struct report_record {
     uint64_t present_until_ms; /* by this node's last evidence */
     uint64_t departure_ms;
     uint64_t expected_ms; /* when it is deleted for want of a report, or UINT64_MAX */
-    uint64_t rival_ms;    /* when another host will have had its name for RIVAL_WAIT_MS, or 0 */
 };
 
 struct host_reports {
@@ -200,12 +200,18 @@ static const char *name_holder_of(const struct host_reports *all, const struct r
     return registry_name_holder(all->deps.registry, h->saved.name, h->saved.address, h->host);
 }
 
+static bool has_lasting_rival(const struct host_reports *all, const struct report_record *h)
+{
+    return h->saved.rival_s != 0 && now_s(all) >= h->saved.rival_s + RIVAL_WAIT_S;
+}
+
 /* ── the store ── */
 
 static size_t format_value(const struct saved_report *s, char out[VALUE_MAX])
 {
-    return (size_t)snprintf(out, VALUE_MAX, "%s %s %s %s %s %" PRIu64 " %" PRIu64 "\n", s->token, s->name, s->address,
-                            s->version, lookup_state_name(s->lookup), s->fault_s, s->present_until_s);
+    return (size_t)snprintf(out, VALUE_MAX, "%s %s %s %s %s %" PRIu64 " %" PRIu64 " %" PRIu64 "\n", s->token, s->name,
+                            s->address, s->version, lookup_state_name(s->lookup), s->fault_s, s->rival_s,
+                            s->present_until_s);
 }
 
 static void save(const struct host_reports *all, const struct report_record *h, const char *value, size_t len)
@@ -239,9 +245,9 @@ static bool parse_value(const char *value, size_t len, struct saved_report *out)
     char line[VALUE_MAX], lookup[WORD_MAX + 1];
     _Static_assert(WORD_MAX == 63, "the formats here and in host_reports_load have this width");
     CSTR_COPY_N(line, value, len);
-    int n = sscanf(line, "%63s %63s %63s %63s %63s %" SCNu64 " %" SCNu64, out->token, out->name, out->address,
-                   out->version, lookup, &out->fault_s, &out->present_until_s);
-    return n == 7 && lookup_state_parse(lookup, &out->lookup);
+    int n = sscanf(line, "%63s %63s %63s %63s %63s %" SCNu64 " %" SCNu64 " %" SCNu64, out->token, out->name,
+                   out->address, out->version, lookup, &out->fault_s, &out->rival_s, &out->present_until_s);
+    return n == 8 && lookup_state_parse(lookup, &out->lookup);
 }
 
 void host_reports_load(struct host_reports *all, const char *key, const char *value, size_t len)
@@ -312,6 +318,11 @@ int host_reports_put(struct host_reports *all, const struct reporter *from, cons
     format_value(&h->saved, before);
     const struct saved_report next = merge(all, h, from->token, report);
     record_set(all, h, &next);
+    const char *holder = name_holder_of(all, h);
+    if (holder == NULL)
+        h->saved.rival_s = 0;
+    else if (h->saved.rival_s == 0)
+        h->saved.rival_s = now_s(all);
     bool is_known_to_others = all->deps.nodes == NULL || host_of_instances(all, h) != NULL;
     if (!is_known_to_others && h->saved.present_until_s < now_s(all) + DAY_S / 2)
         h->saved.present_until_s = now_s(all) + DAY_S;
@@ -319,7 +330,7 @@ int host_reports_put(struct host_reports *all, const struct reporter *from, cons
     if (strcmp(before, after) != 0 && list_is_empty(&h->unsaved))
         list_push(&all->unsaved, &h->unsaved);
     note_presence(all, h);
-    *name_holder = name_holder_of(all, h);
+    *name_holder = has_lasting_rival(all, h) ? holder : NULL;
     return 0;
 }
 
@@ -344,12 +355,19 @@ static bool has_alert(const struct host_reports *all, const char *subject)
     return is_raised(alerts_find(alert_tracker_table(all->deps.tracker), NULL, subject));
 }
 
-/* Raises an alert, or keeps it beyond this round. `cause` is NULL if that is no single host. */
+/* Raises an alert, or keeps it beyond this round. `cause` is NULL if that is no single host. If several hosts
+ * cause one alert, the first gives the reason. */
 static void keep_alert(struct host_reports *all, const struct report_record *cause, const char *subject,
                        const char *reason)
 {
-    const struct condition c = {
-        .subject = subject, .severity = SEVERITY_WARNING, .is_cluster_wide = true, .reason = reason};
+    const struct kv_entry *kept = kv_find(&all->raised, subject);
+    if (kept != NULL && kept->mark)
+        return;
+    const struct condition c = {.subject = subject,
+                                .severity = SEVERITY_WARNING,
+                                .is_cluster_wide = true,
+                                .updates_reason = true,
+                                .reason = reason};
     uint64_t hash = cause != NULL ? cause->node.hash : 0;
     alert_tracker_condition(all->deps.tracker, &c, all->deps.time->wall_us);
     if (kv_set(&all->raised, subject, &hash, sizeof(hash)) == 0)
@@ -374,21 +392,17 @@ static void end_other_alerts(struct host_reports *all)
     }
 }
 
-static void judge_name(struct host_reports *all, struct report_record *h)
+static void judge_name(struct host_reports *all, const struct report_record *h)
 {
     char subject[SUBJECT_MAX], reason[ERR_TEXT_MAX], folded[WORD_MAX + 1];
     const char *holder = name_holder_of(all, h);
-    if (holder == NULL) {
-        h->rival_ms = 0;
+    if (holder == NULL)
         return;
-    }
-    if (h->rival_ms == 0)
-        h->rival_ms = now_ms(all) + RIVAL_WAIT_MS;
     snprintf(subject, sizeof(subject), "hostname %s", label_fold(h->saved.name, folded));
-    bool is_due = now_ms(all) >= h->rival_ms && all->raised.by_key.len < RAISED_MAX;
+    bool is_due = has_lasting_rival(all, h) && all->raised.by_key.len < RAISED_MAX;
     if (!is_due && !has_alert(all, subject))
         return;
-    snprintf(reason, sizeof(reason), "%s and %s have this name, so DNS has none for the second; rename one of them",
+    snprintf(reason, sizeof(reason), "%s and %s have this name, so DNS has none for the second; " HOST_RENAME_ADVICE,
              holder, h->saved.address);
     keep_alert(all, h, subject, reason);
 }
@@ -396,6 +410,7 @@ static void judge_name(struct host_reports *all, struct report_record *h)
 /* The present hosts whose resolver is enabled. */
 struct lookup_counts {
     uint32_t n_hosts, n_faulty, n_lasting; /* Each includes the next. */
+    uint32_t n_awaited;                    /* Further hosts, without a fault, that may yet return after a restart. */
     const struct report_record *example;   /* with a lasting fault, or NULL */
 };
 
@@ -414,6 +429,10 @@ static void count_lookup(const struct host_reports *all, const struct report_rec
 {
     if (h->saved.lookup == LOOKUP_UNKNOWN || h->saved.lookup == LOOKUP_OFF)
         return;
+    if (h->saved.fault_s == 0 && !is_present(all, h)) {
+        counts->n_awaited++;
+        return;
+    }
     counts->n_hosts++;
     if (h->saved.fault_s != 0)
         counts->n_faulty++;
@@ -429,16 +448,18 @@ static bool is_shared(uint32_t n_affected, uint32_t n_hosts)
     return n_affected > SINGLE_MAX || (n_affected > 2 && 2 * n_affected > n_hosts);
 }
 
+/* An awaited host may have left long ago. It therefore cannot split a shared fault, but only delay its alert. */
 static void judge_shared_fault(struct host_reports *all, const struct lookup_counts *counts)
 {
     char reason[ERR_TEXT_MAX];
     if (!is_shared(counts->n_faulty, counts->n_hosts))
         return;
     all->shared_until_ms = now_ms(all) + FAULT_WAIT_S * 1000; /* The hosts also recover one by one. */
-    if (counts->example == NULL || (!is_shared(counts->n_lasting, counts->n_hosts) && !has_alert(all, SHARED_SUBJECT)))
+    bool may_raise = is_shared(counts->n_lasting, counts->n_hosts + counts->n_awaited);
+    if (counts->example == NULL || (!may_raise && !has_alert(all, SHARED_SUBJECT)))
         return;
     const struct saved_report *example = &counts->example->saved;
-    snprintf(reason, sizeof(reason), "on at least %u of %u hosts, such as %s, %s; see rollcall hosts", counts->n_faulty,
+    snprintf(reason, sizeof(reason), "%u of %u hosts are affected; on %s, %s; see `rollcall hosts`", counts->n_faulty,
              counts->n_hosts, example->name, lookup_state_fault(example->lookup));
     keep_alert(all, NULL, SHARED_SUBJECT, reason);
 }

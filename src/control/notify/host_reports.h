@@ -45,7 +45,8 @@ struct host_reports *host_reports_new(const struct host_reports_deps *deps); /* 
 void host_reports_free(struct host_reports *all);                            /* accepts NULL */
 
 /* Takes an untrusted report, and saves it later if it differs from the last. LOOKUP_UNKNOWN keeps the previous state.
- * Sets *name_holder as in struct listed_host. Returns 0, ERR_BADARG or ERR_LIMIT. */
+ * Sets *name_holder as in struct listed_host, but only after the wait of the alert. Returns 0, ERR_BADARG or
+ * ERR_LIMIT. */
 int host_reports_put(struct host_reports *all, const struct reporter *from, const struct host_report *report,
                      const char **name_holder, struct err *e) MUST_CHECK;
 /* Deletes the report of an agent that has stopped on purpose, if there is one. */

@@ -192,9 +192,14 @@ const char *registry_name_holder(const struct registry *r, const char *name, con
     const struct host_claim *holder = find_holder(r, CLAIM_NAME, c.parts[CLAIM_NAME].text);
     if (holder == NULL)
         return r->nodes == NULL && poses_as_server(r, &c) ? "the server" : NULL;
+    if (holder->n_alive == 0)
+        return NULL;
     bool is_same_machine = holder == r->hosts.own_files.claim && host_is_loopback(source);
     bool is_same_address = strcmp(holder->parts[CLAIM_ADDRESS].text, c.parts[CLAIM_ADDRESS].text) == 0;
-    if (holder->n_alive == 0 || is_same_machine || is_same_address)
+    /* Machines behind NAT also share a source, but it is the address of neither. */
+    bool is_source_own = holder->parts[CLAIM_ADDRESS].is_proven || strcmp(source, c.parts[CLAIM_ADDRESS].text) == 0;
+    bool is_second_agent = is_source_own && strcmp(holder->source, source) == 0;
+    if (is_same_machine || is_same_address || is_second_agent)
         return NULL;
     return holder->parts[CLAIM_ADDRESS].text;
 }

@@ -8,6 +8,9 @@
 
 #include "model/registry/host.h"
 
+/* The IDs change with the name, so a mere restart of the agent would leave the old instances to expire. */
+#define HOST_RENAME_ADVICE "on one of them, stop the agent, change the host name, and start the agent again"
+
 enum claim_key { CLAIM_NAME, CLAIM_ADDRESS, N_CLAIM_KEYS };
 
 struct host_claim {
@@ -29,8 +32,8 @@ struct host_claim {
 const struct host_claim *registry_named_host(const struct registry *r, enum claim_key key, const char *text);
 /* Returns the HOST_NAME of any instance, even a former one, or NULL if it has none or the name is another host's. */
 const char *registry_host_name(const struct registry *r, const struct instance_spec *d);
-/* Returns the address of a live host that has `name`, if that is not `address`, or else NULL. It is "the server" for a
- * standalone server that claims no address. `source` is the client_host.address of the host that asks. */
+/* Returns the address of a live host that has `name`, if that is not the one at `address`, or else NULL. It is
+ * "the server" for a standalone server that claims no address. `source` is the client_host.address of the asker. */
 const char *registry_name_holder(const struct registry *r, const char *name, const char *address, const char *source);
 /* Returns whether a token other than that of `d`, which may be NULL, was invited under the name. */
 bool registry_name_is_reserved(const struct registry *r, const char *name, const struct instance_spec *d);

@@ -77,11 +77,13 @@ def test_the_second_machine_with_a_name_is_told(server, start_agent, tmp_path, w
     for address in "10.0.0.5", "10.0.0.6":
         agents.append(start_agent(s, "--address", address, through=hosts.named("debian")))
         agents[-1].wait_log("event=connected")
-    assert "holder=10.0.0.5" in agents[1].wait_log("event=host_name_taken")[0]
-    assert "host_name_taken" not in agents[0].log()
+    wait_until(lambda: any(host["name_holder"] for host in listed(s)))
     assert s.query_records(s.name("debian", "node"), "A") == ["10.0.0.5"]
     assert "on debian at 10.0.0.6, the host name is also that of 10.0.0.5" in s.cli("doctor", check=False).stdout
     if waits_for_alert:
         alert, = wait_until(lambda: listed(s, "alerts"), deadline=120)
         assert (alert["id"], alert["severity"]) == ("hostname debian", "warning")
         assert "10.0.0.5 and 10.0.0.6" in alert["reason"]
+        wait_until(lambda: "event=host_name_taken" in agents[1].log(), deadline=30)
+        assert "holder=10.0.0.5" in agents[1].log() and "stop the agent" in agents[1].log()
+    assert "host_name_taken" not in agents[0].log()

@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "control/notify/alerts.h"
 #include "control/notify/host_reports.h"
 #include "tests/unit/control/notify/notify_fixture.h"
 
@@ -17,7 +18,8 @@
 #define HOUR_S   3600
 
 struct agent {
-    char name[16], address[16];
+    char name[16], address[16], holder[16];
+    const char *source; /* of its connection, or NULL for `address` */
     const char *version;
     enum lookup_state lookup;
     bool is_running;
@@ -60,7 +62,7 @@ static void restart(bool is_cluster)
 
 static struct reporter reporter_of(const struct agent *a)
 {
-    return (struct reporter){.token = "fleet", .host = a->address, .holder = "abcdefgh"};
+    return (struct reporter){.token = "fleet", .host = a->source != NULL ? a->source : a->address, .holder = a->holder};
 }
 
 static void report(struct agent *a)
@@ -102,6 +104,7 @@ static void start_agents(size_t n)
         struct agent *a = &w.agents[w.n_agents];
         *a = (struct agent){.version = "2.1.0", .lookup = LOOKUP_FRESH, .is_running = true};
         snprintf(a->name, sizeof(a->name), "app%u", (uint16_t)w.n_agents);
+        snprintf(a->holder, sizeof(a->holder), "h%07u", (uint16_t)w.n_agents);
         snprintf(a->address, sizeof(a->address), "10.1.%u.%u", (uint8_t)(w.n_agents / 250),
                  (uint8_t)(w.n_agents % 250 + 1));
     }
@@ -112,11 +115,11 @@ static void start_agents(size_t n)
 static void add_instance(const struct agent *a, const char *id)
 {
     char keeper[32];
-    snprintf(keeper, sizeof(keeper), "fleet@%s", a->address);
+    snprintf(keeper, sizeof(keeper), "fleet@%s", reporter_of(a).host);
     const struct spec_input in = {.id = id,
                                   .address = a->address,
                                   .port = "80",
-                                  .holder = "abcdefgh",
+                                  .holder = a->holder,
                                   .keeper = keeper,
                                   .host_name = a->name,
                                   .host_address = a->address};
@@ -136,6 +139,21 @@ static void assert_one_message(const char *text)
 static void assert_no_message(void)
 {
     assert_string_equal(notify_log(&w.f), "");
+}
+
+static void assert_reason(const char *subject, const char *text)
+{
+    const struct alert_event *event = alert_latest(w.f.nodes[0].events, NULL, subject);
+    assert_true(event != NULL && event->kind == ALERT_DEGRADED);
+    if (strstr(event->reason, text) == NULL)
+        fail_msg("expected \"%s\" in the reason \"%s\"", text, event->reason);
+}
+
+static void start_namesakes(size_t n)
+{
+    start_agents(n);
+    for (size_t i = 0; i < n; i++)
+        strcpy(w.agents[i].name, "debian");
 }
 
 static void add_version(void *arg, const struct listed_host *host)
@@ -214,6 +232,42 @@ static void a_fault_of_the_fleet_is_one_alert(void **state)
     assert_null(strstr(strstr(log, "resolver of") + 1, "resolver of"));
 }
 
+static void a_restart_keeps_a_shared_fault_together_despite_departed_hosts(void **state)
+{
+    start_agents(9);
+    w.n_agents = 4;
+    run(2 * MINUTE_S);
+    set_lookups(LOOKUP_FAILING);
+    run(90);
+    assert_one_message("degraded resolvers\n");
+    restart(false);
+    run(1);
+    assert_reason("resolvers", "4 of 4 hosts");
+    run(2 * MINUTE_S);
+    w.agents[0].lookup = LOOKUP_FRESH;
+    run(MINUTE_S);
+    assert_reason("resolvers", "3 of 4 hosts");
+    assert_no_message();
+    set_lookups(LOOKUP_FRESH);
+    run(2 * MINUTE_S);
+    assert_one_message("restored resolvers after");
+}
+
+static void a_restart_does_not_merge_the_faults_of_the_first_hosts_to_return(void **state)
+{
+    start_agents(9);
+    for (size_t i = 0; i < 3; i++)
+        w.agents[i].lookup = LOOKUP_FAILING;
+    run(2 * MINUTE_S);
+    assert_non_null(strstr(notify_log(&w.f), "resolver of app2"));
+    restart(false);
+    for (size_t i = 0; i < 3; i++)
+        report(&w.agents[i]);
+    run(3 * MINUTE_S);
+    assert_no_message();
+    assert_reason("resolver of app2 at 10.1.0.3", "reach no server");
+}
+
 static void an_upgrade_is_paced_and_a_reconnect_writes_nothing(void **state)
 {
     restart(true);
@@ -277,14 +331,11 @@ static void an_agent_that_goes_back_to_2_0_raises_nothing(void **state)
 
 static void a_shared_name_alerts_unless_one_machine_replaces_the_other(void **state)
 {
-    start_agents(2);
-    strcpy(w.agents[0].name, "debian");
-    strcpy(w.agents[1].name, "debian");
+    start_namesakes(2);
     add_instance(&w.agents[0], "a");
     add_instance(&w.agents[1], "b");
     run(2 * PERIOD_S);
-    assert_null(w.agents[0].name_holder);
-    assert_string_equal(w.agents[1].name_holder, "10.1.0.1");
+    assert_null(w.agents[1].name_holder); /* It may be the same machine, back from a power cut. */
     dns_fixture_remove(&w.f.dns, "web", "a");
     run(2 * MINUTE_S);
     assert_no_message();
@@ -292,12 +343,56 @@ static void a_shared_name_alerts_unless_one_machine_replaces_the_other(void **st
     add_instance(&w.agents[0], "a");
     run(2 * MINUTE_S);
     assert_one_message("degraded hostname debian");
-    const struct alert_event *event = alert_history_next(w.f.nodes[0].events, 0);
-    assert_non_null(strstr(event->reason, "10.1.0.1"));
-    assert_non_null(strstr(event->reason, "10.1.0.2"));
+    assert_reason("hostname debian", "10.1.0.1 and 10.1.0.2");
+    assert_reason("hostname debian", "stop the agent");
+    assert_null(w.agents[0].name_holder);
+    assert_string_equal(w.agents[1].name_holder, "10.1.0.1");
     restart(false);
+    run(1);
+    assert_reason("hostname debian", "10.1.0.1 and 10.1.0.2");
     run(2 * MINUTE_S);
     assert_no_message();
+}
+
+static void a_node_without_saved_alerts_lists_a_shared_name_at_once(void **state)
+{
+    start_namesakes(3);
+    for (size_t i = 0; i < 3; i++)
+        add_instance(&w.agents[i], w.agents[i].holder);
+    run(2 * MINUTE_S);
+    kv_fini(&w.f.kv);
+    kv_init(&w.f.kv);
+    restart(false);
+    run(1);
+    assert_reason("hostname debian", "10.1.0.1 and ");
+    run(MINUTE_S);
+    w.n_writes = w.f.n_writes = 0;
+    run(2 * MINUTE_S);
+    assert_int_equal(w.n_writes + w.f.n_writes, 0);
+}
+
+/* Runs two agents with one name, whose connections come from `source`. */
+static void run_namesakes_from(const char *source)
+{
+    start_namesakes(2);
+    for (size_t i = 0; i < 2; i++) {
+        w.agents[i].source = source;
+        add_instance(&w.agents[i], w.agents[i].holder);
+    }
+    run(3 * MINUTE_S);
+}
+
+static void a_second_agent_on_another_address_of_the_host_is_no_rival(void **state)
+{
+    run_namesakes_from("10.1.0.1");
+    assert_no_message();
+    assert_null(w.agents[1].name_holder);
+}
+
+static void machines_behind_one_nat_address_are_rivals(void **state)
+{
+    run_namesakes_from("192.0.2.1");
+    assert_one_message("degraded hostname debian");
 }
 
 static void one_token_cannot_take_all_room(void **state)
@@ -324,11 +419,18 @@ int main(void)
         cmocka_unit_test_setup_teardown(one_host_alerts_once_and_recovers, setup, teardown),
         cmocka_unit_test_setup_teardown(one_failed_lookup_of_every_host_raises_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(a_fault_of_the_fleet_is_one_alert, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_restart_keeps_a_shared_fault_together_despite_departed_hosts, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_restart_does_not_merge_the_faults_of_the_first_hosts_to_return, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(an_upgrade_is_paced_and_a_reconnect_writes_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(a_dead_host_ends_its_alert_and_is_deleted, setup, teardown),
         cmocka_unit_test_setup_teardown(other_nodes_know_a_host_by_its_instances_or_for_a_day, setup, teardown),
         cmocka_unit_test_setup_teardown(an_agent_that_goes_back_to_2_0_raises_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(a_shared_name_alerts_unless_one_machine_replaces_the_other, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_node_without_saved_alerts_lists_a_shared_name_at_once, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_second_agent_on_another_address_of_the_host_is_no_rival, setup, teardown),
+        cmocka_unit_test_setup_teardown(machines_behind_one_nat_address_are_rivals, setup, teardown),
         cmocka_unit_test_setup_teardown(one_token_cannot_take_all_room, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
