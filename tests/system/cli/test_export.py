@@ -65,7 +65,9 @@ def test_export_import_round_trip(server):
     first = export(one)
     assert [json.loads(first)["services"][i]["id"] for i in range(3)] == ["10-0-0-8-82", "10-0-0-5-8080", "six"]
     done = other.cli("import", "-", stdin=first)
-    assert done.stdout.startswith("registered 6 instances\n2 of these instances will expire ") and done.stderr == ""
+    assert done.stdout.startswith("registered 6 instances\n2 of these instances will expire ")
+    warning, = done.stderr.splitlines()
+    assert "probes its own host as 127.0.0.1" in warning
     assert export(other) == first
     assert other.call("LIST", "user_service")[0][:6] == one.call("LIST", "user_service")[0][:6]
 

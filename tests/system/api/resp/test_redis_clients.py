@@ -43,7 +43,7 @@ def test_redis_cli_commands_and_errors(server):
 
 def test_redis_cli_in_resp3_and_from_a_script(server):
     s = server()
-    assert s.redis_cli("-3", "--no-raw", "HELLO", "3").startswith("1# ")
+    assert s.redis_cli("-3", "--no-raw", "HELLO", "3").lstrip().startswith("1# ")
     out = s.redis_cli(stdin='REGISTER web 10.0.0.5 80 ID a META note "two words"\nPING\nRENEW web a\nRENEW web b\n')
     lines = out.split("\n")
     assert lines[0] == "a" and "PONG" in lines and str(LEASE_S) in lines

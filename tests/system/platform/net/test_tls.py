@@ -109,7 +109,7 @@ def test_every_command(server, options, ca, tmp_path):
                 "pick web", "ls web", "events", "silence web 1m", "export", f"backup {backup}", "drain web a",
                 "deregister web a", f"import {backup}", f"restore {backup}", "status", "notify",
                 "queries --duration 1ms", "explain web", "set web a --weight 2", "flush", "config show",
-                "token list", "alerts"]
+                "token list", "alerts", "hosts"]
     for command in commands:
         s.cli(*shlex.split(command), env=env)
     assert "not part of a cluster" in s.cli("forget", "a", env=env, check=False).stderr
