@@ -76,12 +76,12 @@ class AgentSite(contextlib.ExitStack):
         with self.hosts[address]:
             return self.enter_context(socket.create_server(("", port), backlog=4096))
 
-    def agent(self, address, *services, servers=None, options=()):
-        """Starts an agent with these service definitions."""
+    def agent(self, address, *services, servers=None, options=(), through=()):
+        """Starts an agent with these service definitions. `through` is a wrapper command."""
         put(self.directory / address, "all.json", list(services))
         with self.hosts[address]:
             return self.start_agent(servers or self.servers, "--services", self.directory / address,
-                                    *self.client_options, *options)
+                                    *self.client_options, *options, through=through)
 
     def client(self, address, *words, servers=None):
         """Starts `rollcall WORDS` in the background."""

@@ -10,6 +10,7 @@ import urllib.request
 
 import pytest
 
+import hosts
 from agent_site import AgentSite
 from certificates import Authority
 from http_client import http_request
@@ -374,8 +375,9 @@ def test_prometheus_names_dead_hosts_and_a_dead_server(cluster, start_agent, tmp
     with AgentSite(network, start_agent, tmp_path) as site:
         site.servers = [c.add(name, registry=f"{network[0].address}:0") for name in "abc"]
         addresses = [network[n].address for n in range(1, 5)]
-        agents = [site.agent(address, {"name": "web"}, servers=site.servers[:2], options=("--address", address))
-                  for address in addresses]
+        agents = [site.agent(address, {"name": "web"}, servers=site.servers[:2], options=("--address", address),
+                             through=hosts.named(f"web{n}"))
+                  for n, address in enumerate(addresses)]
         c.wait_answer("web", addresses)
         with run_prometheus(tmp_path, site.servers, speed) as firing:
             assert firing() == []
