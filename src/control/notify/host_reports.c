@@ -104,11 +104,8 @@ void host_reports_free(struct host_reports *all)
 /* The agent on a node's host has that node's name there, but comes from its address at the other nodes. */
 static const char *stable_host(const struct host_reports *all, const char *host)
 {
-    const struct node_info *node = all->deps.nodes != NULL ? all->deps.nodes->self : NULL;
-    for (; node != NULL; node = node->next)
-        if (strcmp(node->host, host) == 0)
-            return node->name;
-    return host;
+    const struct node_info *node = nodes_find_at(all->deps.nodes, host);
+    return node != NULL ? node->name : host;
 }
 
 static uint64_t record_hash(const struct host_reports *all, const char *host, const char *holder)

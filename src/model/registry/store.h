@@ -104,6 +104,15 @@ static inline bool nodes_may_use(const struct node_list *nodes, enum feature fea
     return nodes_feature_level(nodes) >= (uint32_t)feature;
 }
 
+/* Returns the first node whose host has this IP address, or NULL. `nodes` may be NULL. */
+static inline const struct node_info *nodes_find_at(const struct node_list *nodes, const char *address)
+{
+    for (const struct node_info *node = nodes != NULL ? nodes->self : NULL; node != NULL; node = node->next)
+        if (strcmp(node->host, address) == 0)
+            return node;
+    return NULL;
+}
+
 /* Returns the host that the attribute KEEPER names for this server's local clients. `nodes` may be NULL. */
 static inline const char *nodes_own_host(const struct node_list *nodes)
 {

@@ -11,10 +11,7 @@ static bool is_from_node_host(const struct conn *c)
     const struct command_cluster *cluster = c->server->shared.cluster;
     if (cluster == NULL || c->client.access.is_local)
         return false;
-    for (const struct node_info *node = cluster->nodes->self; node != NULL; node = node->next)
-        if (strcmp(node->host, c->client.access.address) == 0)
-            return true;
-    return false;
+    return nodes_find_at(cluster->nodes, c->client.access.address) != NULL;
 }
 
 /* Stops the connection's ordinary I/O, and schedules conn_handshake for when the socket is ready for `events`. */
