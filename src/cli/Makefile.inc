@@ -39,6 +39,7 @@ libcli_a_SOURCES = \
 	src/cli/cmd/table.h \
 	src/cli/cmd/token.c \
 	src/cli/cmd/watch.c \
+	src/cli/doctor/address.c \
 	src/cli/doctor/agents.c \
 	src/cli/doctor/balance.c \
 	src/cli/doctor/containers.c \

@@ -12,6 +12,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <arpa/inet.h>
+#include <linux/in6.h> /* after netinet/in.h */
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -153,6 +154,10 @@ static int attempt_connect(struct attempt *a, const struct sockaddr *address, so
     *a->socket = (struct pollfd){.fd = fd, .events = POLLOUT};
     if (fd < 0)
         return attempt_fail(a, errno, e);
+    /* The source address is registered, and identifies the host's drain. A temporary one lasts only days (RFC 8981). */
+    const int stable = IPV6_PREFER_SRC_PUBLIC; /* RFC 5014 */
+    if (address->sa_family == AF_INET6)
+        (void)setsockopt(fd, IPPROTO_IPV6, IPV6_ADDR_PREFERENCES, &stable, sizeof(stable));
     if (connect(fd, address, len) == 0 || errno == EINPROGRESS || errno == EINTR)
         return ERR_MORE;
     return attempt_fail(a, errno, e);

@@ -1,28 +1,61 @@
 #include "client/own_address.h"
 
-#include <netdb.h>
+#include <arpa/inet.h>
+#include <linux/if_addr.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/text/cstr.h"
 #include "client/server_info.h"
+#include "platform/net/socket_address.h"
 
 #define PROBE_TIMEOUT_MS 500
 
 bool own_address_is_local(const char *address)
 {
-    const struct addrinfo hints = {.ai_flags = AI_NUMERICHOST, .ai_socktype = SOCK_DGRAM};
-    struct addrinfo *parsed;
-    if (getaddrinfo(address, NULL, &hints, &parsed) != 0)
-        return false;
-    int fd = socket(parsed->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    bool is_bound = fd >= 0 && bind(fd, parsed->ai_addr, parsed->ai_addrlen) == 0;
-    if (fd >= 0)
-        close(fd);
-    freeaddrinfo(parsed);
-    return is_bound;
+    struct ip_endpoint at = {.is_v6 = strchr(address, ':') != NULL};
+    return inet_pton(at.is_v6 ? AF_INET6 : AF_INET, address, at.address) == 1 && socket_address_is_own(&at);
+}
+
+/* Reads the next temporary address from /proc/net/if_inet6. Returns false at the end. */
+static bool next_temporary(FILE *addresses, char out[IP_ADDRESS_TEXT_MAX])
+{
+    struct ip_endpoint at = {.is_v6 = true};
+    unsigned flags = 0;
+    while ((flags & IFA_F_TEMPORARY) == 0) {
+        for (size_t i = 0; i < sizeof(at.address); i++)
+            if (fscanf(addresses, "%2hhx", &at.address[i]) != 1)
+                return false;
+        if (fscanf(addresses, "%*x %*x %*x %x %*s", &flags) != 1) /* after the interface, prefix length and scope */
+            return false;
+    }
+    ip_endpoint_address(&at, out);
+    return true;
+}
+
+int own_address_find_temporary(struct client *c, char out[ADDRESS_TEXT_MAX], struct err *e)
+{
+    char address[IP_ADDRESS_TEXT_MAX];
+    FILE *addresses = fopen("/proc/net/if_inet6", "re");
+    if (addresses == NULL)
+        return 0;
+    int rc = 0;
+    bool is_found = false;
+    while (rc == 0 && !is_found && next_temporary(addresses, address)) {
+        struct reply instances;
+        rc = client_call(c, (const char *const[]){"HOST", address}, 2, &instances, e);
+        if (rc != 0)
+            break;
+        is_found = instances.n > 0;
+        if (reply_is_unavailable(&instances))
+            rc = err_set(e, ERR_UNAVAILABLE, "%s", instances.text);
+        reply_fini(&instances);
+    }
+    fclose(addresses);
+    if (is_found)
+        strcpy(out, address);
+    return rc;
 }
 
 /* Returns false if the program is known not to accept connections at `address`. */
@@ -75,7 +108,7 @@ static int ask_server(struct own_address *a, struct client *c, const char *local
     return 0;
 }
 
-int own_address_update(struct own_address *a, struct client *c, bool is_registered, struct err *e)
+static int follow_connection(struct own_address *a, struct client *c, bool is_registered, struct err *e)
 {
     char local[CLIENT_ADDRESS_MAX], server[CLIENT_ADDRESS_MAX];
     client_local_address(c, local);
@@ -90,13 +123,22 @@ int own_address_update(struct own_address *a, struct client *c, bool is_register
     return 0;
 }
 
+int own_address_update(struct own_address *a, struct client *c, bool is_registered, struct err *e)
+{
+    int rc = follow_connection(a, c, is_registered, e);
+    bool is_new_v6 = !is_registered && !a->is_server_local && strchr(a->text, ':') != NULL;
+    if (rc != 0 || !is_new_v6)
+        return rc;
+    return own_address_find_temporary(c, a->text, e);
+}
+
 int own_address_find(struct own_address *a, const struct client_options *o, struct err *e)
 {
     struct client c;
     client_init(&c, o);
     int rc = client_open(&c, e);
     if (rc == 0)
-        rc = own_address_update(a, &c, false, e);
+        rc = follow_connection(a, &c, false, e);
     client_close(&c);
     return rc;
 }

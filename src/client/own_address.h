@@ -15,13 +15,18 @@ struct own_address {
     bool has_warned;      /* The user knows that the program does not listen on the default address. */
 };
 
-/* Returns true if `address` is an IP address of this host, which is the case if a socket can be bound to it. */
+/* Returns true if `address` is an IP address of this host. */
 bool own_address_is_local(const char *address);
+/* Clients up to version 2.0 registered temporary IPv6 addresses. If the server has an instance at one that this host
+ * still has, copies that address to `out`. Returns 0, ERR_UNAVAILABLE, or an error of client_call. */
+int own_address_find_temporary(struct client *c, char out[ADDRESS_TEXT_MAX], struct err *e) MUST_CHECK;
 /* Brings a->text up to date through the open connection `c`. An address that `is_registered` changes only if the
- * server's default has changed, or if this host has lost the address. Returns 0, or an error of client_call, which has
- * closed the connection. */
+ * server's default has changed, or if this host has lost the address. A new one is the result of
+ * own_address_find_temporary, if any, so that IDs and drains outlast an upgrade. Returns 0 or an error, after which the
+ * caller should close the connection. */
 int own_address_update(struct own_address *a, struct client *c, bool is_registered, struct err *e) MUST_CHECK;
-/* Sets a->text through a connection of its own. Returns 0, or an error of client_open or client_call. */
+/* Sets a->text through a connection of its own, never to a temporary address. Returns 0, or an error of client_open or
+ * client_call. */
 int own_address_find(struct own_address *a, const struct client_options *o, struct err *e) MUST_CHECK;
 
 #endif

@@ -49,19 +49,6 @@ void port_scan_fini(struct port_scan *s)
     open_ports_fini(&s->udp);
 }
 
-/* With ip_nonlocal_bind, bind accepts any address, but IPv4 then finds no route from it. Nothing is sent. */
-static bool is_own_address(const struct ip_endpoint *at)
-{
-    const union socket_address from = socket_address_of(at->is_v6, at->address, 0);
-    const union socket_address to = socket_address_of(at->is_v6, at->address, at->port);
-    int fd = socket(to.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    if (fd < 0)
-        return false;
-    bool is_own = bind(fd, &from.any, sizeof(from)) == 0 && connect(fd, &to.any, sizeof(to)) == 0;
-    close(fd);
-    return is_own;
-}
-
 /* Returns whether a TCP connection gets a reset. As in the server's probes, an ICMP error is no refusal. */
 static bool is_refused(const struct ip_endpoint *at)
 {
@@ -185,7 +172,7 @@ enum port_event port_check_probe(struct port_check *p, struct port_scan *scan, u
         return PORT_UNCHANGED; /* A shortage says nothing about the port. */
     struct own_endpoints own = {.n = 0};
     for (size_t i = 0; i < p->n_endpoints; i++)
-        if (is_own_address(&p->endpoints[i]))
+        if (socket_address_is_own(&p->endpoints[i]))
             own.items[own.n++] = &p->endpoints[i];
     if (own.n > 0)
         return judge(p, &own, scan, now_ms);

@@ -74,6 +74,7 @@ struct server {
     const struct store_vtable *store_vtable;
     struct store *store; /* belongs to the cluster module if it is shared */
     char *store_path;
+    bool has_run_before;      /* The registry comes from an earlier process or its file. */
     uint64_t registry_id;     /* used if the store has no ID of its own */
     struct list saved_health; /* held from server_store_load until server_restore_health */
 

@@ -110,6 +110,7 @@ void server_store_select(struct server *s)
 
 int server_store_open(struct server *s, struct err *e)
 {
+    s->has_run_before = s->upgrade_in.fd >= 0 || access(server_store_file(s), F_OK) == 0;
     if (s->upgrade_in.fd >= 0) {
         int rc = new_process_take_registry(s, e);
         if (rc != 0)

@@ -66,6 +66,8 @@ static int start_hostnet(struct server *s, void *self, const struct module_setti
         .sockets = &s->sockets,
         .node = node_ip(settings->config),
         .peer = etcd_ip(settings->config),
+        .has_state_dir = server_has_state_dir(s),
+        .has_run_before = s->has_run_before,
     };
     s->network = self;
     return hostnet_module_start(self, &deps, settings, e);

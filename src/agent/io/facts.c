@@ -34,9 +34,12 @@ void facts_set_token_file(struct agent_facts *f, const struct client_options *o)
 
 int facts_update(struct agent_facts *f, const char *address, struct client *c, struct err *e)
 {
+    struct own_address own = f->own;
     int rc = update_directory(f, c, e);
     if (rc == 0)
-        rc = own_address_update(&f->own, c, f->own.text[0] != '\0', e);
+        rc = own_address_update(&own, c, address != NULL || own.text[0] != '\0', e);
+    if (rc == 0) /* Half a result would count as registered at the next attempt. */
+        f->own = own;
     if (address != NULL)
         CSTR_COPY(f->own.text, address);
     return rc;

@@ -42,6 +42,7 @@ static const struct {
     {"ports", doctor_ports, true},
     {"balance", doctor_balance, true},
     {"virtual", doctor_virtual, false},
+    {"address", doctor_address, false},
     {"agents", doctor_agents, false},
     {"services", doctor_services, false},
 };

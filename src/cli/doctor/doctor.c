@@ -104,8 +104,15 @@ void doctor_advise_allow(struct doctor *d, const char *section, const char *othe
     if (c.fd >= 0)
         close(c.fd);
     doctor_advise_config(d, "reload");
-    buf_printf(&d->advice, "# Add this host to the networks that are already allowed.\n[%s]\nallow = %s%s\n", section,
-               others, local);
+    buf_printf(&d->advice, "# Add this host to the networks that are already allowed.\n[%s]\nallow = %s", section,
+               others);
+    struct ip_endpoint source = {.is_v6 = true};
+    if (doctor_is_loopback(local) || inet_pton(AF_INET6, local, source.address) != 1) {
+        buf_printf(&d->advice, "%s\n", local);
+        return;
+    }
+    memset(source.address + 8, 0, 8); /* Queries may come from temporary addresses in this network (RFC 8981). */
+    buf_printf(&d->advice, "%s/64\n", ip_endpoint_address(&source, local));
 }
 
 /* Appends a finding as the next element of the JSON array, with the advice in `fix` and any table of shares. */

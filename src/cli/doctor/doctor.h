@@ -141,6 +141,7 @@ void doctor_dns(struct doctor *d);
 /* Checks the set-up of `rollcall resolver enable`, if the host has one. */
 void doctor_local_resolver(struct doctor *d);
 void doctor_consul(struct doctor *d);     /* warns of a stalled import, and of hosts that contend for an ID */
+void doctor_address(struct doctor *d);    /* suggests a better address than one that was kept at an upgrade */
 void doctor_agents(struct doctor *d);     /* says what the agents report on their hosts */
 void doctor_services(struct doctor *d);   /* says why services fail or are hidden, and how URLs must spell them */
 void doctor_etcd(struct doctor *d);       /* reports the etcd status seen by the server */

@@ -187,11 +187,13 @@ static const struct option registry_options[] = {
              "the directory and applies changes automatically. The directory does not have to exist."},
     {"registry", "services_address", &option_address, AT(registry.services_address), .value = "", .max = 253,
      .sample = "10.0.0.5",
-     .help = "This host's default address, for instances in service files and for clients on this host that register "
-             "without an address: an IPv4 address, an IPv6 address, both separated by a comma, or a host name. If "
-             "empty, it is the address of this cluster node, else the one that reaches etcd, else the source of the "
-             "default route, ignoring tunnels, else the address of the only uplink. The server follows changes of the "
-             "network, and rollcall status server shows its choice."},
+     .help =
+         "This host's default address, for instances in service files and for clients on this host that register "
+         "without an address: an IPv4 address, an IPv6 address, both separated by a comma, or a host name. If "
+         "empty, it is the address of this cluster node, else the one that reaches etcd, else the source of the "
+         "default route, ignoring tunnels, else the address of the only uplink. If the server listens only in other "
+         "networks than that of this route or uplink, it is the host's address there. The server follows changes "
+         "of the network, and rollcall status server shows its choice."},
     {"registry", "insecure", &option_yesno, AT(registry.insecure), .value = "no",
      .help = "Whether the rollcall protocol may listen on non-loopback addresses without tokens. Any client that "
              "can connect can then register and deregister any instance."},

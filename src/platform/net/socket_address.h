@@ -60,4 +60,21 @@ static inline bool socket_address_source(union socket_address to, struct ip_endp
     return has_route;
 }
 
+/* Returns true if this host has the address. A successful bind does not show that, because ip_nonlocal_bind allows any
+ * address. However, IPv4 then finds no route from it, and IPv6 reaches only its own addresses from themselves
+ * (RFC 6724, section 5, rule 1). Nothing is sent. */
+static inline bool socket_address_is_own(const struct ip_endpoint *at)
+{
+    const union socket_address own = socket_address_of(at->is_v6, at->address, 0);
+    struct ip_endpoint source;
+    if (at->is_v6)
+        return socket_address_source(own, &source) && memcmp(source.address, at->address, sizeof(at->address)) == 0;
+    int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0)
+        return false;
+    bool is_own = bind(fd, &own.any, sizeof(own)) == 0 && connect(fd, &own.any, sizeof(own)) == 0;
+    close(fd);
+    return is_own;
+}
+
 #endif

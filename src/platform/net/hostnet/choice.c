@@ -3,6 +3,8 @@
 
 #include "platform/net/hostnet/choice.h"
 
+#include <string.h>
+
 /* What counts against an address when it is compared with the others on its interface. */
 enum {
     FLAW_SECONDARY = 1 << 0,
@@ -13,6 +15,7 @@ enum {
 };
 
 /* What counts against an interface or its route. The low 32 bits of a cost are the route's metric. */
+#define COST_TUNNEL     UINT64_C(1)
 #define COST_IPV6       (UINT64_C(1) << 32)
 #define COST_NO_CARRIER (UINT64_C(1) << 33)
 
@@ -227,4 +230,62 @@ struct hostnet_choice hostnet_choose(const struct hostnet *h, const struct hostn
     if (c.rival != NULL)
         choice.rival = c.rival->ip;
     return choice;
+}
+
+/* ── listeners ── */
+
+/* A dummy interface has addresses that several hosts share (anycast), or that are for this host alone. */
+static bool leads_to_other_hosts(const struct hostnet *h, const struct hostnet_link *link)
+{
+    enum hostnet_role role = hostnet_role(h, link);
+    return role == HOSTNET_TUNNEL || (role == HOSTNET_UPLINK && strcmp(link->kind, "dummy") != 0);
+}
+
+/* Returns this host's address in a listener's network, or NULL. The listener's own address may be a virtual one that
+ * moves between hosts. Among equally good addresses it returns `preferred`. */
+static const struct hostnet_address *address_beside(const struct hostnet *h, const struct hostnet_ip *listener,
+                                                    const struct hostnet_ip *preferred)
+{
+    const struct address_contest c = {.h = h, .previous = preferred};
+    for (const struct hostnet_address *a = h->addresses; a < h->addresses + h->n_addresses; a++) {
+        if (!is_usable(a) || !hostnet_ip_shares_prefix(&a->ip, listener, a->prefix_len))
+            continue;
+        if (!leads_to_other_hosts(h, hostnet_find_link(h, a->link)))
+            continue;
+        struct hostnet_route to_listener = {.link = a->link};
+        bool is_network = a->prefix_len < 8 * a->ip.len; /* A /32 stands for its interface. */
+        if (is_network)
+            to_listener.gateway = *listener;
+        return address_of_link(&c, &to_listener);
+    }
+    return NULL;
+}
+
+bool hostnet_follow_listeners(const struct hostnet *h, struct hostnet_listeners listeners,
+                              const struct hostnet_ip *previous, struct hostnet_choice *choice)
+{
+    struct address_contest c = {.h = h, .previous = previous};
+    bool is_previous_away = false;
+    for (const struct config_listen *at = listeners.at; at < listeners.at + listeners.n; at++) {
+        if (config_listen_is_local(at))
+            continue;
+        const struct hostnet_ip ip = hostnet_ip(at->is_v6, at->address), wildcard = {.len = ip.len};
+        const struct hostnet_address *a = address_beside(h, &ip, &choice->ip);
+        if (hostnet_ip_equal(&ip, &wildcard) || (a != NULL && hostnet_ip_equal(&a->ip, &choice->ip)))
+            return true;
+        if (a != NULL)
+            offer(&c, a,
+                  (hostnet_ip_is_v6(&a->ip) ? COST_IPV6 : 0) | (hostnet_is_tunnel(h, a->link) ? COST_TUNNEL : 0));
+        else if (hostnet_ip_equal(&ip, previous))
+            is_previous_away = true;
+    }
+    if (c.best == NULL) {
+        if (is_previous_away)
+            *choice = (struct hostnet_choice){.basis = HOSTNET_BY_MEMORY, .ip = *previous};
+        return is_previous_away;
+    }
+    *choice = (struct hostnet_choice){.basis = HOSTNET_BY_LISTENER, .ip = c.best->ip, .link = c.best->link};
+    if (c.rival != NULL)
+        choice->rival = c.rival->ip;
+    return true;
 }

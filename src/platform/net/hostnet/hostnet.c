@@ -31,6 +31,15 @@ struct hostnet_ip hostnet_ip(bool is_v6, const uint8_t *bytes)
     return ip;
 }
 
+struct hostnet_ip hostnet_ip_parse(const char *text)
+{
+    uint8_t bytes[16];
+    bool is_v6 = strchr(text, ':') != NULL;
+    if (inet_pton(is_v6 ? AF_INET6 : AF_INET, text, bytes) != 1)
+        return (struct hostnet_ip){.len = 0};
+    return hostnet_ip(is_v6, bytes);
+}
+
 bool hostnet_ip_is_v6(const struct hostnet_ip *ip)
 {
     return ip->len == 16;

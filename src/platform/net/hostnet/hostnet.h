@@ -68,6 +68,8 @@ enum hostnet_role {
 /* ── IP addresses ── */
 
 struct hostnet_ip hostnet_ip(bool is_v6, const uint8_t *bytes);
+/* Parses one IP address. The result is absent for any other text. */
+struct hostnet_ip hostnet_ip_parse(const char *text);
 bool hostnet_ip_is_v6(const struct hostnet_ip *ip);
 bool hostnet_ip_equal(const struct hostnet_ip *a, const struct hostnet_ip *b);
 /* Returns true if both are of one family and agree in their first `prefix_len` bits. */

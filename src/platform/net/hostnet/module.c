@@ -8,9 +8,12 @@
 #include "platform/net/hostnet/module.h"
 
 #include <errno.h>
+#include <limits.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "base/io/file.h"
 #include "base/io/timer.h"
 #include "base/log.h"
 #include "platform/net/hostnet/kernel.h"
@@ -57,41 +60,55 @@ static void refresh(struct hostnet_monitor *m)
         schedule_read(m, POLL_S);
 }
 
-static bool are_all_local(const struct config_listen *listeners, size_t n)
-{
-    for (size_t i = 0; i < n; i++)
-        if (!config_listen_is_local(&listeners[i]))
-            return false;
-    return true;
-}
-
-static bool is_loopback_only(const struct hostnet_monitor *m)
+/* Chooses the default address again. Returns true for a change. */
+static bool choose_address(struct hostnet_monitor *m)
 {
     const struct sockets *s = m->deps.sockets;
-    if (!are_all_local(s->dns, s->n_dns) || !are_all_local(s->registry.at, s->registry.n))
-        return false;
-    return are_all_local(s->http.at, s->http.n) && are_all_local(s->http_tls.at, s->http_tls.n);
-}
-
-/* Chooses the default address again. Logs a change, and returns true for it. */
-static bool update_address(struct hostnet_monitor *m)
-{
     const struct default_address_options options = {
         .services_address = m->config->registry.services_address,
         .node = m->deps.node,
-        .is_loopback_only = is_loopback_only(m),
+        .kept = m->kept,
+        .listeners = {{s->dns, s->n_dns},
+                      {s->registry.at, s->registry.n},
+                      {s->http.at, s->http.n},
+                      {s->http_tls.at, s->http_tls.n}},
     };
-    if (!default_address_update(&m->address, &m->current, &options))
-        return false;
+    return default_address_update(&m->address, &m->current, &options);
+}
+
+/* Version 2.0 disregarded the listeners. A server that has run it keeps its address, because a new one would change
+ * IDs and drop drains. The first start of a later version leaves that address, or none, in a file. */
+static void load_kept_address(struct hostnet_monitor *m)
+{
+    char path[PATH_MAX], text[ADDRESS_TEXT_MAX] = "";
+    snprintf(path, sizeof(path), "%s/kept-address", m->config->server.state_dir);
+    if (file_read_line(path, text, sizeof(text)) >= 0) {
+        m->kept = hostnet_ip_parse(text);
+        return;
+    }
+    (void)choose_address(m);
+    const struct hostnet_ip earlier = m->address.overruled;
+    m->address = (struct default_address){.is_configured = false};
+    bool must_keep = m->deps.has_run_before && earlier.len != 0;
+    if (must_keep)
+        hostnet_ip_text(&earlier, text);
+    /* Without the file, every later start would look like an upgrade. */
+    if (file_replace(path, text, strlen(text), 0640, FILE_SYNC) == 0 && must_keep)
+        m->kept = earlier;
+}
+
+static void log_address(const struct hostnet_monitor *m)
+{
     enum log_level level = m->address.is_ambiguous ? LOG_LEVEL_WARN : LOG_LEVEL_INFO;
     log_event(level, "default_address", "address", m->address.text, "reason", m->address.reason, NULL);
-    return true;
 }
 
 static void follow_address(struct hostnet_monitor *m)
 {
-    if (update_address(m))
-        m->deps.daemon.emit(m->deps.daemon.arg, MODULE_DEFAULT_ADDRESS_CHANGED);
+    if (!choose_address(m))
+        return;
+    log_address(m);
+    m->deps.daemon.emit(m->deps.daemon.arg, MODULE_DEFAULT_ADDRESS_CHANGED);
 }
 
 static void announce_addresses(struct hostnet_monitor *m)
@@ -162,7 +179,10 @@ int hostnet_module_start(struct hostnet_monitor *m, const struct hostnet_module_
     refresh(m);
     if (m->is_failing && !ev_is_active(&m->events))
         return err_set(e, ERR_IO, "cannot read this host's network; allow the address family AF_NETLINK");
-    (void)update_address(m);
+    if (deps->has_state_dir)
+        load_kept_address(m);
+    (void)choose_address(m);
+    log_address(m);
     return 0;
 }
 

@@ -22,6 +22,8 @@ struct hostnet_module_deps {
     const struct sockets *sockets;
     struct hostnet_ip node; /* see struct default_address_options */
     struct hostnet_ip peer; /* see struct hostnet */
+    bool has_state_dir;
+    bool has_run_before; /* This process continues the registry of an earlier one. */
 };
 
 struct hostnet_monitor {
@@ -31,10 +33,11 @@ struct hostnet_monitor {
     /* The remaining members are private to the module. */
     struct hostnet_module_deps deps;
     const struct config *config;
-    struct ev_io events;   /* inactive if the kernel refuses to send events */
-    struct ev_timer timer; /* runs until the next read */
-    bool is_failing;       /* The last read has failed, and that has been logged. */
-    ev_tstamp quiet_until; /* Changes of addresses are not logged before this time. */
+    struct hostnet_ip kept; /* see struct default_address_options */
+    struct ev_io events;    /* inactive if the kernel refuses to send events */
+    struct ev_timer timer;  /* runs until the next read */
+    bool is_failing;        /* The last read has failed, and that has been logged. */
+    ev_tstamp quiet_until;  /* Changes of addresses are not logged before this time. */
 };
 
 extern const struct module hostnet_module;

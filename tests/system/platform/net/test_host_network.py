@@ -63,9 +63,9 @@ def start(host, server, tmp_path):
     services.mkdir()
     (services / "db.json").write_text(json.dumps({"service": {"name": "db", "port": 5432}}))
 
-    def make(dns="127.0.0.1:5300,0.0.0.0:53", options=None, through=()):
+    def make(dns="127.0.0.1:5300,0.0.0.0:53", options=None, through=(), **more):
         return server(dev=False, config="", dns=dns, through=[*host.wrapper, *through],
-                      options={"registry.services_dir": services, **(options or {})})
+                      options={"registry.services_dir": services, **(options or {})}, **more)
     return make
 
 
@@ -260,6 +260,48 @@ def test_the_route_to_etcd_precedes_the_default_route(host, start):
     host.ip("route add 10.5.0.0/24 via 10.2.0.1")
     wait_for(s, "db", "10.2.0.9")
     assert status(s)["default_address_reason"] == "reaches etcd (eth1)"
+
+
+PUBLIC, PRIVATE = "203.0.113.7", "10.0.0.1"
+TWO_NETWORKS = (f"address add {PUBLIC}/24 dev eth0", "route add default via 203.0.113.1", *ethernet("eth1"),
+                f"address add {PRIVATE}/24 dev eth1")
+
+
+def address_findings(s):
+    findings = json.loads(s.cli("--json", "--timeout", "100ms", "doctor", check=False).stdout)
+    return [f for f in findings if f["check"] == "address"]
+
+
+def test_a_server_that_starts_to_listen_on_a_private_network_gives_out_that_address(host, start):
+    host.ip(*TWO_NETWORKS)
+    s = start(dns="127.0.0.1:5300")
+    assert addresses(s, "db") == [PUBLIC]
+    s.command += ["-o", f"dns.listen=127.0.0.1:5300,172.17.0.1:53,{PRIVATE}:53"]
+    for _ in range(2):
+        s.restart()
+        s.cli("register", "web", "80")
+        assert addresses(s, "db") == addresses(s, "web") == [PRIVATE]
+    assert address_findings(s) == []
+    host.ip("link set eth1 down")
+    wait_until(lambda: status(s)["default_address_reason"].startswith("last known address"))
+    assert addresses(s, "db") == [PRIVATE]
+
+
+@pytest.mark.parametrize("is_graceful", [True, False], ids=["reload", "restart"])
+def test_an_upgraded_server_keeps_the_public_address_until_told_otherwise(host, start, previous_release, is_graceful):
+    host.ip(*TWO_NETWORKS)
+    s = start(dns=f"127.0.0.1:5300,{PRIVATE}:53", registry="127.0.0.1:5380", http=None, programs=previous_release)
+    s.use_programs(os.path.dirname(os.environ["ROLLCALLD"]))
+    (s.replace if is_graceful else s.restart)()
+    assert addresses(s, "db") == [PUBLIC]
+    s.restart()
+    assert addresses(s, "db") == [PUBLIC] == [status(s)["local_client_address"]]
+    [finding] = address_findings(s)
+    assert finding["state"] == "warning"
+    s.write("rollcalld.conf", finding["lines"])
+    s.signal(signal.SIGHUP)
+    wait_for(s, "db", PRIVATE)
+    assert address_findings(s) == []
 
 
 @pytest.mark.ipv6

@@ -22,11 +22,7 @@ static struct default_address_options options;
 
 static struct hostnet_ip ip(const char *text) /* "" is the absent address. */
 {
-    uint8_t bytes[16];
-    bool is_v6 = strchr(text, ':') != NULL;
-    if (inet_pton(is_v6 ? AF_INET6 : AF_INET, text, bytes) != 1)
-        return (struct hostnet_ip){.len = 0};
-    return hostnet_ip(is_v6, bytes);
+    return hostnet_ip_parse(text);
 }
 
 static struct hostnet_link *link_of(unsigned index)
@@ -69,6 +65,17 @@ static struct hostnet_route *add_default(unsigned link, const char *gateway, uin
         .is_v6 = strchr(gateway, ':') != NULL, .link = link, .gateway = ip(gateway), .metric = metric};
     hostnet_add_default(&h, &r);
     return &h.defaults[h.n_defaults - 1];
+}
+
+enum { DNS, REGISTRY, HTTP };
+
+/* Adds a listener, such as "10.0.0.1:53", to a protocol. */
+static void listen_on(size_t protocol, const char *text)
+{
+    static struct config_listen lists[DEFAULT_ADDRESS_PROTOCOLS][CONFIG_LIST_MAX];
+    struct hostnet_listeners *listeners = &options.listeners[protocol];
+    assert_int_equal(config_listen_parse(text, &lists[protocol][listeners->n++], NULL), 0);
+    listeners->at = lists[protocol];
 }
 
 enum { LO = 1, DOCKER0 };
@@ -140,15 +147,96 @@ static void steps_apply_in_order(void **state)
 static void loopback_server_gives_local_clients_loopback_unless_configured(void **state)
 {
     add_network("eth0", "", "10.0.0.5");
+    listen_on(DNS, "127.0.0.1:53");
+    listen_on(DNS, "0.0.0.0:5300");
     assert_true(update());
     assert_false(update());
-    options.is_loopback_only = true;
+    options.listeners[DNS].n--;
     assert_true(update());
     assert_string_equal(address.text, "10.0.0.5");
     assert_string_equal(address.for_local_clients, "127.0.0.1");
     options.services_address = "10.0.0.5";
     assert_true(update());
     assert_string_equal(address.for_local_clients, "10.0.0.5");
+}
+
+#define PUBLIC_ROUTE "203.0.113.7: source of the default route (eth0)"
+#define PRIVATE      "10.0.0.1: network on which the server listens (eth1)"
+
+static void add_public_and_private(void)
+{
+    add_default(add_network("eth0", "", "203.0.113.7"), "203.0.113.1", 100);
+    add_network("eth1", "", "10.0.0.1");
+}
+
+static void listeners_on_another_network_move_the_address(void **state)
+{
+    static const struct {
+        const char *dns[2], *registry, *expected;
+    } cases[] = {
+        {{"127.0.0.1:53", "10.0.0.1:53"}, NULL, PRIVATE},
+        {{"172.17.0.1:53", "10.0.0.1:53"}, "0.0.0.0:5380", PRIVATE},
+        {{"172.17.0.1:53"}, "10.0.0.1:5380", PRIVATE},
+        {{"10.0.0.53:53"}, NULL, PRIVATE}, /* a virtual address that another host has */
+        {{"10.0.0.54:53"}, NULL, PRIVATE}, /* one that this host has */
+        {{"[fd00::1]:53"}, NULL, PRIVATE},
+        {{"10.8.0.2:53", "10.0.0.1:53"}, NULL, PRIVATE},
+        {{"10.8.0.2:53"}, NULL, "10.8.0.2: network on which the server listens (wg0)"},
+        {{"192.168.140.3:53"}, NULL, "192.168.140.3: network on which the server listens (eth0)"},
+        {{"10.0.0.1:53", "203.0.113.7:53"}, NULL, PUBLIC_ROUTE},
+        {{"10.0.0.1:53", "[::]:53"}, NULL, PUBLIC_ROUTE},
+        {{"0.0.0.0:53"}, "10.0.0.1:5380", PUBLIC_ROUTE},
+        {{"172.17.0.1:53"}, NULL, PUBLIC_ROUTE},
+        {{"198.51.100.9:53"}, NULL, PUBLIC_ROUTE}, /* a floating address */
+        {{"10.53.53.53:53"}, NULL, PUBLIC_ROUTE},  /* anycast */
+        {{"10.99.0.1:53"}, NULL, PUBLIC_ROUTE},    /* mistyped */
+    };
+    enum { ETH0 = DOCKER0 + 1, ETH1 };
+    add_public_and_private();
+    add_address(ETH0, "198.51.100.9", 32);
+    add_address(ETH0, "192.168.140.3", 17);
+    add_address(ETH1, "10.0.0.54", 32);
+    add_address(ETH1, "fd00::1", 64);
+    add_network("wg0", "wireguard", "10.8.0.2");
+    add_address(add_link("dns0", "dummy"), "10.53.53.53", 32);
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        address = (struct default_address){.is_ambiguous = false};
+        options = (struct default_address_options){.services_address = NULL};
+        for (size_t k = 0; k < 2 && cases[i].dns[k] != NULL; k++)
+            listen_on(DNS, cases[i].dns[k]);
+        if (cases[i].registry != NULL)
+            listen_on(REGISTRY, cases[i].registry);
+        expect(cases[i].expected);
+    }
+}
+
+static void listeners_address_outlasts_a_gap_unless_it_was_that_of_the_route(void **state)
+{
+    add_public_and_private();
+    listen_on(DNS, "10.0.0.1:53");
+    expect(PRIVATE);
+    h.n_addresses--;
+    expect("10.0.0.1: last known address; its interface has none now");
+
+    options.listeners[DNS].n = 0;
+    listen_on(DNS, "203.0.113.7:53");
+    expect(PUBLIC_ROUTE);
+    h.addresses[h.n_addresses - 1].ip = ip("198.51.100.8");
+    expect("198.51.100.8: source of the default route (eth0)");
+}
+
+static void kept_address_lasts_while_the_route_gives_it(void **state)
+{
+    add_public_and_private();
+    listen_on(HTTP, "10.0.0.1:8500");
+    options.kept = ip("203.0.113.7");
+    expect(PUBLIC_ROUTE);
+    assert_string_equal(address.better, "10.0.0.1");
+    hostnet_fini(&h);
+    add_default(add_network("eth0", "", "203.0.113.8"), "203.0.113.1", 100);
+    add_network("eth1", "", "10.0.0.1");
+    expect(PRIVATE);
+    assert_string_equal(address.better, "");
 }
 
 static void default_routes_rank_by_carrier_family_and_metric(void **state)
@@ -233,7 +321,7 @@ static void last_address_stays_until_there_is_another(void **state)
     assert_true(update());
     h.n_addresses--;
     assert_false(update());
-    expect("10.0.0.5: last known address; no uplink has one now");
+    expect("10.0.0.5: last known address; its interface has none now");
     add_address(eth0, "10.0.0.6", 24);
     expect_address("10.0.0.6");
 }
@@ -401,6 +489,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(steps_apply_in_order),
         TEST(loopback_server_gives_local_clients_loopback_unless_configured),
+        TEST(listeners_on_another_network_move_the_address),
+        TEST(listeners_address_outlasts_a_gap_unless_it_was_that_of_the_route),
+        TEST(kept_address_lasts_while_the_route_gives_it),
         TEST(default_routes_rank_by_carrier_family_and_metric),
         TEST(tie_keeps_the_previous_address_and_is_reported),
         TEST(vpn_that_replaces_the_default_route_changes_nothing),
