@@ -34,27 +34,38 @@ static bool next_temporary(FILE *addresses, char out[IP_ADDRESS_TEXT_MAX])
     return true;
 }
 
-int own_address_find_temporary(struct client *c, char out[ADDRESS_TEXT_MAX], struct err *e)
+/* An instance without a holder has no client that could move it, so it is no reason for others to stay. */
+static void note_instances(const struct reply *instances, const char *address, struct temporary_use *use)
 {
-    char address[IP_ADDRESS_TEXT_MAX];
-    FILE *addresses = fopen("/proc/net/if_inet6", "re");
+    for (size_t i = 0; i < instances->n && !use->is_source; i++) {
+        const char *source = strrchr(reply_field_text(&instances->items[i], "keeper", ""), '@');
+        if (reply_field_text(&instances->items[i], "holder", NULL) == NULL)
+            continue;
+        strcpy(use->address, address);
+        use->is_source = source != NULL && strcmp(source + 1, address) == 0;
+    }
+}
+
+int own_address_find_temporary(struct client *c, struct temporary_use *out, struct err *e)
+{
+    char address[CLIENT_ADDRESS_MAX];
+    *out = (struct temporary_use){.is_source = false};
+    client_local_address(c, address);
+    FILE *addresses = strchr(address, ':') != NULL ? fopen("/proc/net/if_inet6", "re") : NULL;
     if (addresses == NULL)
         return 0;
     int rc = 0;
-    bool is_found = false;
-    while (rc == 0 && !is_found && next_temporary(addresses, address)) {
+    while (rc == 0 && next_temporary(addresses, address)) {
         struct reply instances;
         rc = client_call(c, (const char *const[]){"HOST", address}, 2, &instances, e);
         if (rc != 0)
             break;
-        is_found = instances.n > 0;
+        note_instances(&instances, address, out);
         if (reply_is_unavailable(&instances))
             rc = err_set(e, ERR_UNAVAILABLE, "%s", instances.text);
         reply_fini(&instances);
     }
     fclose(addresses);
-    if (is_found)
-        strcpy(out, address);
     return rc;
 }
 
@@ -126,10 +137,13 @@ static int follow_connection(struct own_address *a, struct client *c, bool is_re
 int own_address_update(struct own_address *a, struct client *c, bool is_registered, struct err *e)
 {
     int rc = follow_connection(a, c, is_registered, e);
-    bool is_new_v6 = !is_registered && !a->is_server_local && strchr(a->text, ':') != NULL;
-    if (rc != 0 || !is_new_v6)
+    if (rc != 0 || is_registered || a->is_server_local)
         return rc;
-    return own_address_find_temporary(c, a->text, e);
+    struct temporary_use use;
+    rc = own_address_find_temporary(c, &use, e);
+    if (use.address[0] != '\0')
+        strcpy(a->text, use.address);
+    return rc;
 }
 
 int own_address_find(struct own_address *a, const struct client_options *o, struct err *e)

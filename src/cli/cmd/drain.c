@@ -13,6 +13,7 @@
 #include "cli/input/instance.h"
 #include "model/spec/spec.h"
 #include "client/machine.h"
+#include "client/own_address.h"
 
 #define MAX_WAIT_DEFAULT_MS 300000
 #define POLL_MS             500
@@ -199,8 +200,15 @@ static int drain_self(struct cli *cli, const struct drain_request *request, stru
         argv[argc++] = "MACHINE";
         argv[argc++] = machine;
     }
+    struct temporary_use use;
+    bool is_partial = own_address_find_temporary(&c, &use, NULL) == 0 && use.is_source;
     client_close(&c);
     status = cli_request(cli, argv, argc, REPLY_NUMBER, out);
+    if (status == CLI_OK && is_partial)
+        return cli_fail(CLI_REFUSED,
+                        "this has not covered a client of 2.0 that connects from the temporary address %s; restart "
+                        "that client, or use --host %s",
+                        use.address, use.address);
     if (status == CLI_OK && out->number == 0)
         cli_fail(CLI_OK, "warning: this host %s with this token",
                  request->is_off ? "was not drained" : "has no instances");

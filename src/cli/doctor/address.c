@@ -2,8 +2,6 @@
  * name the address that a new host would get. */
 #include "cli/doctor/doctor.h"
 
-#include <string.h>
-
 #include "client/own_address.h"
 
 #define SIDE_EFFECT "The IDs of the instances then change, and their drains end."
@@ -16,7 +14,7 @@ static void check_servers_host(struct doctor *d)
     if (better[0] == '\0')
         return;
     doctor_advise_config(d, "reload");
-    buf_printf(&d->advice, "# " SIDE_EFFECT "\n[registry]\nservices_address = %s\n", better);
+    buf_printf(&d->advice, "# On the server's host. " SIDE_EFFECT "\n[registry]\nservices_address = %s\n", better);
     doctor_report(d, DOCTOR_WARNING,
                   "the server's host has kept the default address %s since an upgrade, but the server listens in the "
                   "network of %s",
@@ -25,16 +23,17 @@ static void check_servers_host(struct doctor *d)
 
 static void check_temporary(struct doctor *d)
 {
-    char temporary[ADDRESS_TEXT_MAX] = "", stable[CLIENT_ADDRESS_MAX];
+    char stable[CLIENT_ADDRESS_MAX];
+    struct temporary_use use;
     struct client c;
     client_init(&c, &d->cli->client);
-    if (client_open(&c, NULL) == 0 && own_address_find_temporary(&c, temporary, NULL) == 0 && temporary[0] != '\0') {
+    if (client_open(&c, NULL) == 0 && own_address_find_temporary(&c, &use, NULL) == 0 && use.address[0] != '\0') {
         client_local_address(&c, stable);
         buf_printf(&d->advice,
-                   "The agent and `rollcall run` move to %s when it expires. To move them now, stop\n"
-                   "them all, and then start them. " SIDE_EFFECT "\n",
+                   "The agent and `rollcall run` move to %s when it expires. To move them now, stop them\n"
+                   "all, the agent with `systemctl stop rollcall-agent`, and then start them.\n" SIDE_EFFECT "\n",
                    stable);
-        doctor_report(d, DOCTOR_WARNING, "this host has instances at its temporary address %s", temporary);
+        doctor_report(d, DOCTOR_WARNING, "this host has instances at its temporary address %s", use.address);
     }
     client_close(&c);
 }
@@ -44,6 +43,6 @@ void doctor_address(struct doctor *d)
     if (d->info.len == 0)
         return;
     check_servers_host(d);
-    if (!d->is_server_local && strchr(d->server, ':') != NULL)
+    if (!d->is_server_local)
         check_temporary(d);
 }

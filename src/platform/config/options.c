@@ -191,9 +191,10 @@ static const struct option registry_options[] = {
          "This host's default address, for instances in service files and for clients on this host that register "
          "without an address: an IPv4 address, an IPv6 address, both separated by a comma, or a host name. If "
          "empty, it is the address of this cluster node, else the one that reaches etcd, else the source of the "
-         "default route, ignoring tunnels, else the address of the only uplink. If the server listens only in other "
-         "networks than that of this route or uplink, it is the host's address there. The server follows changes "
-         "of the network, and rollcall status server shows its choice."},
+         "default route, ignoring tunnels, else the address of the only uplink. If the server listens only in another "
+         "network than that of this route or uplink, it is the host's address there, unless that would replace a "
+         "private address with a public one. The server follows changes of the network, and rollcall status server "
+         "shows its choice."},
     {"registry", "insecure", &option_yesno, AT(registry.insecure), .value = "no",
      .help = "Whether the rollcall protocol may listen on non-loopback addresses without tokens. Any client that "
              "can connect can then register and deregister any instance."},

@@ -101,7 +101,7 @@ def test_clients_follow_a_new_address_although_the_old_one_can_still_be_bound(la
 
 def test_clients_register_and_drain_the_stable_address(make_site):
     site = make_site(6)
-    site.add_temporary_address()
+    site.cli("register", "permanent", site.add_temporary_address(), "8080", "--ttl", "0")
     site.start_agent()
     site.cli("register", "once", "8080")
     with site.start_run():
@@ -115,9 +115,8 @@ def test_clients_register_and_drain_the_stable_address(make_site):
 def test_a_stated_address_wins_over_the_stable_one(make_site):
     site = make_site(6)
     temporary = site.add_temporary_address()
-    site.cli("register", "other", temporary, "8080")
-    site.start_agent("--address", "10.0.0.20")
-    site.wait_at("web", "10.0.0.20")
+    site.start_agent("--address", temporary)
+    site.wait_at("web", temporary)
 
 
 def test_an_upgraded_agent_keeps_its_temporary_address_while_that_lasts(lan, make_site, previous_release):
@@ -126,6 +125,8 @@ def test_an_upgraded_agent_keeps_its_temporary_address_while_that_lasts(lan, mak
     old_agent = site.start_agent(programs=previous_release)
     instance = site.wait_at("web", temporary)["id"]
     site.cli("drain", "web", instance)
+    assert f"or use --host {temporary}" in site.cli("drain", "--self")
+    site.cli("drain", "--self", "--off")
     old_agent.stop(signal.SIGTERM)
 
     agent = site.start_agent()
@@ -133,6 +134,9 @@ def test_an_upgraded_agent_keeps_its_temporary_address_while_that_lasts(lan, mak
     assert [(i["id"], i["state"]) for i in site.instances("web")] == [(instance, "draining")]
     [finding] = site.address_findings()
     assert temporary in finding["message"] and STABLE in finding["advice"]
+    site.cli("drain", "web", instance, "--off")
+    site.cli("drain", "--self")
+    site.wait_at("web", temporary, "maintenance")
 
     lan.client.ip(f"address delete {temporary}/64 dev eth0")
-    site.wait_at("web", STABLE)
+    site.wait_at("web", STABLE, "maintenance")

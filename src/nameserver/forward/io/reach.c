@@ -14,21 +14,6 @@
 
 #define LOOPBACK_NET 127 /* The first byte of an IPv4 loopback address. */
 
-/* Returns true for a private address (RFC 1918, 4193, 6598). */
-static bool is_private(const struct hostnet_ip *ip)
-{
-    static const struct {
-        struct hostnet_ip ip;
-        unsigned prefix_len;
-    } networks[] = {
-        {{4, {10}}, 8}, {{4, {172, 16}}, 12}, {{4, {192, 168}}, 16}, {{4, {100, 64}}, 10}, {{16, {0xfc}}, 7},
-    };
-    for (size_t i = 0; i < ARRAY_LEN(networks); i++)
-        if (hostnet_ip_shares_prefix(ip, &networks[i].ip, networks[i].prefix_len))
-            return true;
-    return false;
-}
-
 /* Returns true if the interface has a default route and is not a tunnel. */
 static bool is_lan(const struct hostnet *h, unsigned link)
 {
@@ -53,7 +38,7 @@ enum defaults_reach upstream_reach(const struct hostnet *h, const struct forward
             reach = REACH_CONNECTED;
     }
     /* A tunnel may carry all traffic, but a global address remains reachable without it. */
-    if (reach != REACH_ROUTED || !is_private(&ip))
+    if (reach != REACH_ROUTED || !hostnet_ip_is_private(&ip))
         return reach;
     struct ip_endpoint from;
     if (!socket_address_source(socket_address_of(server->is_v6, server->address, server->port), &from))

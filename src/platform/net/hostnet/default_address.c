@@ -33,30 +33,38 @@ static void explain(struct default_address *a, const struct hostnet *h, const st
              basis, where, hostnet_ip_text(&choice->rival, rival));
 }
 
+/* Returns true if a move would publish a public address in place of a private one, or needlessly end the A records. */
+static bool is_worse(const struct hostnet_ip *to, const struct hostnet_ip *from)
+{
+    if (hostnet_ip_is_private(to) != hostnet_ip_is_private(from))
+        return hostnet_ip_is_private(from);
+    return hostnet_ip_is_v6(to) && !hostnet_ip_is_v6(from);
+}
+
 static struct hostnet_choice apply_rule(struct default_address *a, const struct hostnet *h,
                                         const struct default_address_options *o)
 {
     const struct hostnet_choice by_routes = hostnet_choose(h, &a->last_chosen);
     struct hostnet_choice choice = by_routes;
+    /* The web page may be on a network for operators alone, so HTTP is no reason to leave a private address. */
+    size_t n_protocols = hostnet_ip_is_private(&by_routes.ip) ? PROTOCOL_HTTP : N_PROTOCOLS;
     bool is_settled = choice.basis == HOSTNET_BY_PEER;
-    for (size_t i = 0; i < DEFAULT_ADDRESS_PROTOCOLS && !is_settled; i++)
+    for (size_t i = 0; i < n_protocols && !is_settled; i++)
         is_settled = hostnet_follow_listeners(h, o->listeners[i], &a->by_listener, &choice);
     a->by_listener.len = 0;
-    if (hostnet_ip_equal(&choice.ip, &by_routes.ip))
+    if (hostnet_ip_equal(&choice.ip, &by_routes.ip) || is_worse(&choice.ip, &by_routes.ip))
         return by_routes;
     if (hostnet_ip_equal(&by_routes.ip, &o->kept)) {
         hostnet_ip_text(&choice.ip, a->better);
         return by_routes;
     }
     a->by_listener = choice.ip;
-    if (by_routes.basis != HOSTNET_BY_NOTHING)
-        a->overruled = by_routes.ip;
     return choice;
 }
 
 static bool is_loopback_only(const struct default_address_options *o)
 {
-    for (size_t i = 0; i < DEFAULT_ADDRESS_PROTOCOLS; i++)
+    for (size_t i = 0; i < N_PROTOCOLS; i++)
         for (size_t k = 0; k < o->listeners[i].n; k++)
             if (!config_listen_is_local(&o->listeners[i].at[k]))
                 return false;
@@ -78,7 +86,6 @@ bool default_address_update(struct default_address *a, const struct hostnet *h, 
     const struct default_address before = *a;
     a->is_configured = o->services_address != NULL || o->node.len != 0;
     a->is_ambiguous = false;
-    a->overruled.len = 0;
     a->better[0] = '\0';
     if (o->services_address != NULL) {
         CSTR_COPY(a->text, o->services_address);

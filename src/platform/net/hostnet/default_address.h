@@ -6,7 +6,9 @@
 #include "platform/net/hostnet/choice.h"
 
 #define DEFAULT_ADDRESS_REASON_MAX 256
-#define DEFAULT_ADDRESS_PROTOCOLS  4
+
+/* The first that other hosts can reach decides. DNS comes first, because its clients get the address. */
+enum listener_protocol { PROTOCOL_DNS, PROTOCOL_REGISTRY, PROTOCOL_HTTP, PROTOCOL_HTTPS, N_PROTOCOLS };
 
 struct default_address { /* initially zero */
     /* For service files. Only a configured one can be a host name or an "IPv4,IPv6" pair. */
@@ -18,7 +20,6 @@ struct default_address { /* initially zero */
     bool is_configured, is_ambiguous;
     struct hostnet_ip last_chosen; /* The last result of the rule, other than 127.0.0.1. */
     struct hostnet_ip by_listener; /* The last result of the rule if the listeners gave it, otherwise absent. */
-    struct hostnet_ip overruled;   /* Present if the listeners have moved the default away from this address. */
     char better[ADDRESS_TEXT_MAX]; /* The address that the listeners would give if none were kept, or "". */
 };
 
@@ -26,8 +27,7 @@ struct default_address_options {
     const char *services_address; /* [registry] services_address, or NULL */
     struct hostnet_ip node;       /* the address at which cluster nodes on other hosts reach this one; may be absent */
     struct hostnet_ip kept;       /* The listeners do not move the default away from this one; may be absent. */
-    /* The first protocol that other hosts can reach decides, so DNS comes first: its clients get the address. */
-    struct hostnet_listeners listeners[DEFAULT_ADDRESS_PROTOCOLS];
+    struct hostnet_listeners listeners[N_PROTOCOLS];
 };
 
 /* Brings `a` up to date. Returns true if the address has changed, or has become or stopped being ambiguous. */

@@ -78,6 +78,20 @@ bool hostnet_ip_is_routable(const struct hostnet_ip *ip)
     return ip->len != 0;
 }
 
+bool hostnet_ip_is_private(const struct hostnet_ip *ip)
+{
+    static const struct {
+        struct hostnet_ip ip;
+        unsigned prefix_len;
+    } networks[] = {
+        {{4, {10}}, 8}, {{4, {172, 16}}, 12}, {{4, {192, 168}}, 16}, {{4, {100, 64}}, 10}, {{16, {0xfc}}, 7},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(networks); i++)
+        if (hostnet_ip_shares_prefix(ip, &networks[i].ip, networks[i].prefix_len))
+            return true;
+    return false;
+}
+
 char *hostnet_ip_text(const struct hostnet_ip *ip, char out[ADDRESS_TEXT_MAX])
 {
     int family = hostnet_ip_is_v6(ip) ? AF_INET6 : AF_INET;

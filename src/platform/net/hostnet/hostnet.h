@@ -76,6 +76,7 @@ bool hostnet_ip_equal(const struct hostnet_ip *a, const struct hostnet_ip *b);
 bool hostnet_ip_shares_prefix(const struct hostnet_ip *a, const struct hostnet_ip *b, unsigned prefix_len);
 /* Returns false for an absent, a loopback or a link-local address, which other hosts cannot use. */
 bool hostnet_ip_is_routable(const struct hostnet_ip *ip);
+bool hostnet_ip_is_private(const struct hostnet_ip *ip); /* RFC 1918, RFC 4193 and RFC 6598 */
 /* Formats an address that is present. Returns `out`. */
 char *hostnet_ip_text(const struct hostnet_ip *ip, char out[ADDRESS_TEXT_MAX]);
 

@@ -16,6 +16,7 @@
 #include "base/io/file.h"
 #include "base/io/timer.h"
 #include "base/log.h"
+#include "model/spec/address.h"
 #include "platform/net/hostnet/kernel.h"
 
 #define SETTLE_S    0.1  /* from the first event of a burst to the read */
@@ -68,10 +69,10 @@ static bool choose_address(struct hostnet_monitor *m)
         .services_address = m->config->registry.services_address,
         .node = m->deps.node,
         .kept = m->kept,
-        .listeners = {{s->dns, s->n_dns},
-                      {s->registry.at, s->registry.n},
-                      {s->http.at, s->http.n},
-                      {s->http_tls.at, s->http_tls.n}},
+        .listeners = {[PROTOCOL_DNS] = {s->dns, s->n_dns},
+                      [PROTOCOL_REGISTRY] = {s->registry.at, s->registry.n},
+                      [PROTOCOL_HTTP] = {s->http.at, s->http.n},
+                      [PROTOCOL_HTTPS] = {s->http_tls.at, s->http_tls.n}},
     };
     return default_address_update(&m->address, &m->current, &options);
 }
@@ -87,9 +88,9 @@ static void load_kept_address(struct hostnet_monitor *m)
         return;
     }
     (void)choose_address(m);
-    const struct hostnet_ip earlier = m->address.overruled;
-    m->address = (struct default_address){.is_configured = false};
-    bool must_keep = m->deps.has_run_before && earlier.len != 0;
+    const struct hostnet_ip absent = {.len = 0}, earlier = hostnet_choose(&m->current, &absent).ip;
+    bool is_in_use = !m->address.is_configured && !host_is_loopback(m->address.for_local_clients);
+    bool must_keep = m->deps.has_run_before && is_in_use;
     if (must_keep)
         hostnet_ip_text(&earlier, text);
     /* Without the file, every later start would look like an upgrade. */

@@ -292,7 +292,10 @@ def test_an_upgraded_server_keeps_the_public_address_until_told_otherwise(host, 
     host.ip(*TWO_NETWORKS)
     s = start(dns=f"127.0.0.1:5300,{PRIVATE}:53", registry="127.0.0.1:5380", http=None, programs=previous_release)
     s.use_programs(os.path.dirname(os.environ["ROLLCALLD"]))
+    host.ip("link set eth1 down")  # as a VPN that comes up later
     (s.replace if is_graceful else s.restart)()
+    host.ip("link set eth1 up")
+    wait_until(lambda: status(s)["default_address_better"] == PRIVATE)
     assert addresses(s, "db") == [PUBLIC]
     s.restart()
     assert addresses(s, "db") == [PUBLIC] == [status(s)["local_client_address"]]

@@ -67,12 +67,10 @@ static struct hostnet_route *add_default(unsigned link, const char *gateway, uin
     return &h.defaults[h.n_defaults - 1];
 }
 
-enum { DNS, REGISTRY, HTTP };
-
 /* Adds a listener, such as "10.0.0.1:53", to a protocol. */
-static void listen_on(size_t protocol, const char *text)
+static void listen_on(enum listener_protocol protocol, const char *text)
 {
-    static struct config_listen lists[DEFAULT_ADDRESS_PROTOCOLS][CONFIG_LIST_MAX];
+    static struct config_listen lists[N_PROTOCOLS][CONFIG_LIST_MAX];
     struct hostnet_listeners *listeners = &options.listeners[protocol];
     assert_int_equal(config_listen_parse(text, &lists[protocol][listeners->n++], NULL), 0);
     listeners->at = lists[protocol];
@@ -147,11 +145,11 @@ static void steps_apply_in_order(void **state)
 static void loopback_server_gives_local_clients_loopback_unless_configured(void **state)
 {
     add_network("eth0", "", "10.0.0.5");
-    listen_on(DNS, "127.0.0.1:53");
-    listen_on(DNS, "0.0.0.0:5300");
+    listen_on(PROTOCOL_DNS, "127.0.0.1:53");
+    listen_on(PROTOCOL_DNS, "0.0.0.0:5300");
     assert_true(update());
     assert_false(update());
-    options.listeners[DNS].n--;
+    options.listeners[PROTOCOL_DNS].n--;
     assert_true(update());
     assert_string_equal(address.text, "10.0.0.5");
     assert_string_equal(address.for_local_clients, "127.0.0.1");
@@ -203,23 +201,40 @@ static void listeners_on_another_network_move_the_address(void **state)
         address = (struct default_address){.is_ambiguous = false};
         options = (struct default_address_options){.services_address = NULL};
         for (size_t k = 0; k < 2 && cases[i].dns[k] != NULL; k++)
-            listen_on(DNS, cases[i].dns[k]);
+            listen_on(PROTOCOL_DNS, cases[i].dns[k]);
         if (cases[i].registry != NULL)
-            listen_on(REGISTRY, cases[i].registry);
+            listen_on(PROTOCOL_REGISTRY, cases[i].registry);
         expect(cases[i].expected);
     }
+}
+
+static void only_dns_and_the_registry_move_a_private_address_and_only_to_its_like(void **state)
+{
+    static const char *const stays = "192.168.1.20: source of the default route (eth0)";
+    add_default(add_network("eth0", "", "192.168.1.20"), "192.168.1.1", 100);
+    add_network("eth1", "", "10.0.0.1");
+    add_network("eth2", "", "203.0.113.7");
+    add_address(add_link("eth3", ""), "fd00::1", 64);
+    listen_on(PROTOCOL_HTTP, "10.0.0.1:8500");
+    expect(stays);
+    listen_on(PROTOCOL_REGISTRY, "10.0.0.1:5380");
+    expect(PRIVATE);
+    listen_on(PROTOCOL_DNS, "[fd00::1]:53");
+    expect(stays);
+    listen_on(PROTOCOL_DNS, "203.0.113.7:53");
+    expect(stays);
 }
 
 static void listeners_address_outlasts_a_gap_unless_it_was_that_of_the_route(void **state)
 {
     add_public_and_private();
-    listen_on(DNS, "10.0.0.1:53");
+    listen_on(PROTOCOL_DNS, "10.0.0.1:53");
     expect(PRIVATE);
     h.n_addresses--;
     expect("10.0.0.1: last known address; its interface has none now");
 
-    options.listeners[DNS].n = 0;
-    listen_on(DNS, "203.0.113.7:53");
+    options.listeners[PROTOCOL_DNS].n = 0;
+    listen_on(PROTOCOL_DNS, "203.0.113.7:53");
     expect(PUBLIC_ROUTE);
     h.addresses[h.n_addresses - 1].ip = ip("198.51.100.8");
     expect("198.51.100.8: source of the default route (eth0)");
@@ -228,7 +243,7 @@ static void listeners_address_outlasts_a_gap_unless_it_was_that_of_the_route(voi
 static void kept_address_lasts_while_the_route_gives_it(void **state)
 {
     add_public_and_private();
-    listen_on(HTTP, "10.0.0.1:8500");
+    listen_on(PROTOCOL_HTTP, "10.0.0.1:8500");
     options.kept = ip("203.0.113.7");
     expect(PUBLIC_ROUTE);
     assert_string_equal(address.better, "10.0.0.1");
@@ -490,6 +505,7 @@ int main(void)
         TEST(steps_apply_in_order),
         TEST(loopback_server_gives_local_clients_loopback_unless_configured),
         TEST(listeners_on_another_network_move_the_address),
+        TEST(only_dns_and_the_registry_move_a_private_address_and_only_to_its_like),
         TEST(listeners_address_outlasts_a_gap_unless_it_was_that_of_the_route),
         TEST(kept_address_lasts_while_the_route_gives_it),
         TEST(default_routes_rank_by_carrier_family_and_metric),
