@@ -101,9 +101,9 @@ static const struct command table[] = {
      "[SECRETS | DIFF|APPLY <name> <text> [FORCE]]",
      "returns the shared settings, compares them with a text, or replaces them", command_shared},
     {"TOKEN", 2, 5, RIGHT_NONE, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
-     "LIST [HASHES|USAGE] | CREATE|REPLACE <name> <hash> <rights> | REVOKE <name> [<hash>] | REMAINS|LEASES <name> | "
-     "CLIENTS",
-     "lists, creates or revokes stored tokens; CLIENTS lists those that the first token locks out", command_token},
+     "LIST [HASHES|USAGE] | CREATE|REPLACE <name> <hash> <rights> | GRANT <name> <right> | REVOKE <name> [<hash>] | "
+     "REMAINS|LEASES <name> | CLIENTS",
+     "lists, changes or revokes stored tokens; CLIENTS lists those that the first token locks out", command_token},
     {"PING", 1, 2, RIGHT_ANY, 0, "[message]", "returns PONG or the message", command_ping},
     {"AUTH", 2, 3, RIGHT_NONE, COMMAND_READS, "[name] <token>", "authenticates the connection", command_auth},
     {"HELLO", 1, ANY_NUMBER, RIGHT_NONE, COMMAND_READS, "[2|3 [AUTH name token] [SETNAME name]]",

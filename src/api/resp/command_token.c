@@ -190,13 +190,14 @@ static enum command_outcome describe_clients(struct command_call *call)
 
 /* ── writes ── */
 
-static enum command_outcome submit(struct command_call *call, enum token_action action)
+static enum command_outcome submit(struct command_call *call, enum token_action action, const char *hash,
+                                   const char *rights)
 {
     const struct actor *actor = &call->client->access.actor;
     const struct token_request q = {.action = action,
                                     .name = call->argv[2].text,
-                                    .hash = call->argc > 3 ? call->argv[3].text : NULL,
-                                    .rights = call->argc > 4 ? call->argv[4].text : NULL,
+                                    .hash = hash,
+                                    .rights = rights,
                                     .author = actor_is_named(actor) ? actor->token : NULL,
                                     .wall_us = call->server->time->wall_us};
 
@@ -246,7 +247,29 @@ static enum command_outcome create(struct command_call *call, enum token_action 
         return command_fail_err(call, &e);
     if (is_first && !is_admin)
         return command_fail(call, ERR_BADARG, "the first token must have the right admin, or nobody could create more");
-    return submit(call, action);
+    return submit(call, action, call->argv[3].text, call->argv[4].text);
+}
+
+/* TOKEN GRANT <name> <right> */
+static enum command_outcome grant(struct command_call *call)
+{
+    const char *right = call->argv[3].text;
+    struct buf rights = {0};
+    bool is_admin;
+    struct err e;
+
+    if (right[0] == '\0' || strpbrk(right, " \t") != NULL)
+        return command_fail(call, ERR_BADARG, "expected one right, such as write=db");
+    buf_printf(&rights, "admin %s", right); /* A quota is valid only beside another right. */
+    int rc = access_rights_check(buf_cstr(&rights), &is_admin, &e);
+    buf_fini(&rights);
+    return rc != 0 ? command_fail_err(call, &e) : submit(call, TOKEN_GRANT, NULL, right);
+}
+
+/* TOKEN REVOKE <name> [<hash>] */
+static enum command_outcome revoke_token(struct command_call *call)
+{
+    return submit(call, TOKEN_REVOKE, call->argc > 3 ? call->argv[3].text : NULL, NULL);
 }
 
 static bool is_form(const struct command_call *call, const char *keyword, size_t argc_min, size_t argc_max)
@@ -265,7 +288,9 @@ enum command_outcome command_token(struct command_call *call)
     if (is_form(call, "REPLACE", 5, 5))
         return create(call, TOKEN_REPLACE);
     if (is_form(call, "REVOKE", 3, 4))
-        return authorize_write(call) ? submit(call, TOKEN_REVOKE) : COMMAND_REPLIED;
+        return authorize_write(call) ? revoke_token(call) : COMMAND_REPLIED;
+    if (is_form(call, "GRANT", 4, 4))
+        return authorize_write(call) ? grant(call) : COMMAND_REPLIED;
     if (is_form(call, "CLIENTS", 2, 2))
         return may_create_first || authorize_write(call) ? describe_clients(call) : COMMAND_REPLIED;
     if (!may_create_first && !command_authorize(call, RIGHT_ADMIN, NULL))
@@ -274,7 +299,7 @@ enum command_outcome command_token(struct command_call *call)
         return list(call);
     if (is_form(call, "REMAINS", 3, 3) || is_form(call, "LEASES", 3, 3))
         return command_token_remains(call);
-    return command_bad_arg(
-        call, 1,
-        "LIST, CREATE name hash rights, REPLACE name hash rights, REVOKE name, REMAINS name, LEASES name or CLIENTS");
+    return command_bad_arg(call, 1,
+                           "LIST, CREATE name hash rights, REPLACE name hash rights, GRANT name right, REVOKE name, "
+                           "REMAINS name, LEASES name or CLIENTS");
 }

@@ -41,6 +41,8 @@ enum feature {
     FEATURE_LOAD = FEATURE_LEVEL_2_1,
     /* HOSTINFO. */
     FEATURE_HOST_REPORTS = FEATURE_LEVEL_2_1,
+    /* TOKEN GRANT. */
+    FEATURE_GRANT = FEATURE_LEVEL_2_1,
 };
 
 #endif

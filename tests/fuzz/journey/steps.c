@@ -32,6 +32,7 @@ static const char *const commands[] = {
     "OVERRIDE '$' '^' RESET",
     "HOST & DRAIN '<'", "HOST '%' DRAIN '%'", "HOST '%@&' DRAIN", "HOST & OFF", "HOST '%' OFF",
     "SILENCE '$' 1h '<'", "SILENCE '%' 1h '%'", "SILENCE '$' 0", "ALERTS DISMISS '%'", "ALERTS DISMISS *",
+    "TOKEN GRANT '%' 'write=$'",
     "TOKEN REVOKE '%'", "PICK '$'", "PICK '$' TAG '%'", "EXPLAIN '%.$.service.local'", "EXPLAIN '%'",
     "SHARED APPLY '%' '[service %]\\nttl = #s'", "SHARED APPLY '%' '[region %]\\nsubnets = 10.128.0.0/9'",
     "SHARED APPLY '%' '[dns]\\ndomain = service.local, %'",

@@ -6,6 +6,7 @@ import json
 import os
 import socket
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -494,6 +495,18 @@ def test_run_registers_nothing_early_beside_the_previous_release(mixed, programs
         with socket.create_server((STEADY, port)):
             wait_served(mixed.values(), "web", STEADY)
         assert "retrying" not in web.stderr() and alerts(s, "web") == []
+
+
+@pytest.mark.soak
+def test_simultaneous_grants_need_no_new_command(server, programs, tmp_path):
+    s = server(programs=programs["old"])
+    s.cli("-s", f"unix:{s.unix_path}", "token", "create", "boss", "admin", "--yes", "--output", tmp_path / "boss")
+    s.client = os.environ["ROLLCALL"]
+    token = functools.partial(s.cli, "--token-file", tmp_path / "boss", "token")
+    rights = [f"write=s{n}" for n in range(8)]
+    with ThreadPoolExecutor(len(rights)) as pool:
+        list(pool.map(functools.partial(token, "grant", "boss"), rights))
+    assert sorted(json.loads(token("list", "--json").stdout)[0]["rights"].split()) == ["admin", *rights]
 
 
 @pytest.mark.soak

@@ -124,3 +124,20 @@ const char *token_event_name(const struct stored_token *t, bool is_deletion)
         return "token_deleted";
     return t->is_revoked ? "token_revoked" : "token_created";
 }
+
+void token_rights_add(const char *rights, size_t len, const char *right, struct buf *out)
+{
+    char words[TOKEN_RIGHTS_MAX + 1], *rest = words;
+    bool is_quota = strstr(right, "_quota=") != NULL;
+    bool is_present = false;
+    cstr_from_bytes(words, rights, len);
+    for (const char *word; (word = strsep(&rest, " ")) != NULL;) {
+        bool is_same = strcmp(word, right) == 0;
+        if (is_same && is_quota)
+            continue;
+        is_present |= is_same;
+        buf_printf(out, "%s%s", out->len > 0 ? " " : "", word);
+    }
+    if (!is_present)
+        buf_printf(out, " %s", right);
+}

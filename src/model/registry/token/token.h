@@ -13,6 +13,7 @@
 
 #include <stdint.h>
 
+#include "base/buf.h"
 #include "model/registry/actor.h"
 #include "model/registry/setting/setting.h"
 
@@ -46,13 +47,14 @@ enum token_action {
     TOKEN_CREATE,  /* Fails if the name has a valid token with another secret or other rights. */
     TOKEN_REPLACE, /* Ends the name's previous secret, if it has one. */
     TOKEN_REVOKE,
+    TOKEN_GRANT, /* Adds one right to a valid token, which keeps its secret. */
 };
 
 /* The arguments of EVENT_TOKEN. Repeating a request that has succeeded changes nothing, and succeeds again. */
 struct token_request {
     enum token_action action;
     const char *name;
-    const char *hash;   /* For TOKEN_REVOKE, it is NULL unless an unknown name must be recorded as revoked. */
+    const char *hash;   /* NULL for TOKEN_GRANT, and for TOKEN_REVOKE unless it must record an unknown name. */
     const char *rights; /* NULL for TOKEN_REVOKE. */
     const char *author; /* the name to record as that of the token's creator, or NULL */
     uint64_t wall_us;
@@ -66,6 +68,9 @@ bool token_hash_is_valid(const char *hash, size_t len);
 struct registry_setting token_encode(const struct stored_token *t, char value[TOKEN_VALUE_MAX]);
 /* Validates and decodes an untrusted setting. Of a deletion, it decodes only the name. Returns 0 or ERR_FORMAT. */
 int token_decode(const struct registry_setting *s, struct stored_token *out, struct err *e) MUST_CHECK;
+/* Appends `rights` with one more right. A right that is among them already keeps its place, except for a quota, of
+ * which the last one applies. */
+void token_rights_add(const char *rights, size_t len, const char *right, struct buf *out);
 const char *token_event_name(const struct stored_token *t, bool is_deletion);
 
 /* Iterates over the valid and revoked tokens like registry_next_setting. The result is valid until the next step. */

@@ -1,11 +1,14 @@
 """Creates and tries stored tokens, as an operator does."""
 
 import hashlib
+import itertools
 import json
+from concurrent.futures import ThreadPoolExecutor
 
 from access_fixture import private_file
 from http_client import http_request
 from resp_client import Error, RespClient
+from waiting import wait_until
 
 
 def as_root(s, *args, **kw):
@@ -25,6 +28,19 @@ class Admin:
 
     def create(self, s, name, *rights):
         return self.cli(s, "token", "create", name, *rights).stdout.strip()
+
+    def assert_no_grant_is_lost(self, servers):
+        """Grants eight rights at once, through all the servers."""
+        rights = [f"write=s{n}" for n in range(8)]
+        self.create(servers[0], "shared", "read=web")
+        wait_until(lambda: all("shared" in self.rights(s) for s in servers))
+        with ThreadPoolExecutor(len(rights)) as pool:
+            grants = [pool.submit(self.cli, s, "token", "grant", "shared", right)
+                      for s, right in zip(itertools.cycle(servers), rights)]
+        for grant in grants:
+            grant.result()
+        for s in servers:
+            wait_until(lambda: sorted(self.rights(s)["shared"].split()) == ["read=web", *rights])
 
     def rights(self, s):
         """Returns the rights of each stored token by its name, or None for a revoked one."""

@@ -43,7 +43,8 @@ COMMANDS = [
              "ALERTS DISMISS *", "ZONE service.local"]),
     (ADMIN, ["TOKEN LIST", "TOKEN LIST HASHES", "TOKEN LIST USAGE", "TOKEN CLIENTS", "TOKEN REMAINS old",
              "DEREGISTER payroll x RELEASE", f"TOKEN CREATE new {'1' * 64} admin",
-             f"TOKEN REPLACE new {'2' * 64} read=*", "TOKEN REVOKE new", f"TOKEN REVOKE old {'3' * 64}"]),
+             f"TOKEN REPLACE new {'2' * 64} read=*", "TOKEN GRANT new write=web", "TOKEN REVOKE new",
+             f"TOKEN REVOKE old {'3' * 64}"]),
     (NODES, ["PEER 1 RENEW payroll a", "PEER 1 BY x RENEW payroll a", "NODE 1 a admin-secret"]),
 ]
 

@@ -39,6 +39,13 @@ def test_tokens_apply_at_all_nodes_and_nodes_need_none(cluster, tmp_path):
     assert not any("auth_failed" in line and "unix" not in line for line in c[2].log().splitlines())
 
 
+def test_simultaneous_grants_at_two_nodes(cluster, tmp_path):
+    c = cluster(nodes=2)
+    admin = Admin(c[0], tmp_path)
+    wait_until(lambda: is_valid(c[1], admin.secret))
+    admin.assert_no_grant_is_lost([c[0], c[1]])
+
+
 def test_racing_first_tokens_at_two_nodes(cluster):
     c = cluster(nodes=2)
     with RespClient(c[0].unix_path) as a, RespClient(c[1].unix_path) as b:

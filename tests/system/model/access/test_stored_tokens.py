@@ -313,6 +313,15 @@ def test_grant_adds_one_right_and_changes_nothing_else(server, tmp_path):
         assert c.call("REGISTER", "db", "10.0.0.5", 80).startswith("NOPERM")
     admin.create(s, "gone", "read=db")
     admin.cli(s, "token", "revoke", "gone")
-    for arguments in ["shop", "db"], ["shop"], ["gone", "write=db"], ["unknown", "write=db"]:
+    for arguments in ["shop", "db"], ["shop", "write=a admin"], ["shop"], ["gone", "write=db"], ["new", "write=db"]:
         assert admin.cli(s, "token", "grant", *arguments, check=False).returncode != 0
     assert admin.rights(s) == {"boss": "admin", "shop": "read=db write=web write=api", "gone": None}
+
+    for quota in "1m", "2m", "1m":  # The last one applies.
+        admin.cli(s, "token", "grant", "shop", f"storage_quota={quota}")
+    assert admin.rights(s)["shop"].endswith("write=api storage_quota=2m storage_quota=1m")
+
+
+def test_simultaneous_grants(server, tmp_path):
+    s = server(options={"store.type": "sqlite", "store.path": tmp_path / "registry.db"})
+    Admin(s, tmp_path).assert_no_grant_is_lost([s])
