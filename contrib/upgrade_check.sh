@@ -21,7 +21,7 @@ check_resolver() { # CONFIG_DIRECTORY
         return 0
     fi
     refuse_upgrade "this host's resolver was set up by release $release" \
-        'Install release 1.2, unless the host has it, and run: rollcall resolver enable' \
+        'Install release 1.2, unless the host has it, and run: sudo rollcall resolver enable' \
         "Restart the host's containers."
 }
 
@@ -58,7 +58,7 @@ check_feature_level() {
     case $(read_feature_level) in 0 | 1)
         refuse_upgrade 'the cluster is below feature level 2, because it has a node of release 1.0 or 1.1' \
             'Upgrade every node to release 1.2. The event features_limited in the log of rollcalld names an older one.' \
-            'If that node is gone for good, run: rollcall cluster remove NAME' \
+            'If that node is gone for good, run: sudo rollcall cluster remove NAME' \
             'In a cluster that you have configured by hand, run instead: rollcall forget NAME' \
             'A removal takes effect after [etcd] node_grace, when the log has features_enabled.'
         ;;

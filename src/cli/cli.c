@@ -45,7 +45,8 @@ static int check_reply(const char *request, struct reply *r)
     else if (reply_is_error(r, "NOLEASE"))
         fputs("rollcall: run `rollcall ls SERVICE` to list the registered instance IDs\n", stderr);
     else if (reply_is_error(r, "BADARG unknown INFO section \"cluster\";"))
-        fputs("rollcall: this server is standalone; `rollcall cluster init` makes it the first of a cluster\n", stderr);
+        fputs("rollcall: this server is standalone; `sudo rollcall cluster init` makes it the first of a cluster\n",
+              stderr);
     else if (reply_is_error(r, "BADARG unknown INFO section"))
         fputs("rollcall: for the status of a service, run `rollcall ls SERVICE`\n", stderr);
     reply_fini(r);

@@ -54,8 +54,8 @@ static void warn_member(const char *info, const char *member, cluster_warning_fn
     long long percent = quota_percent(info, member);
     info_item_text(member, "endpoint", name);
     if (info_item_text(member, "failing", failing)[0] != '\0')
-        snprintf(text, sizeof(text), "etcd %s is not responding (run `systemctl start etcd` on its host): %s", name,
-                 failing);
+        snprintf(text, sizeof(text), "etcd %s is not responding (run `sudo systemctl start etcd` on its host): %s",
+                 name, failing);
     else if (info_item_number(member, "no_space") != 0)
         snprintf(text, sizeof(text),
                  "etcd %s has exceeded its quota and rejects writes; compact it, then run `etcdctl defrag` and "

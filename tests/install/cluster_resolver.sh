@@ -156,12 +156,13 @@ test_owners() { # OWNER...
 part_owners() { test_owners ${OWNERS:-static dhcpcd dhclient resolvconf openresolv network-manager systemd-resolved}; }
 
 part_single() {
-    heading "an unknown owner is refused"
+    heading "an unknown owner needs our lines"
     boot_with dhcpcd
     succeeds on d sh -ec "$apt install /srv/rollcall-server_*.deb; rollcall register own 10.0.0.4 80 --ttl 0
         cp /etc/resolv.conf /srv; ln -sf /srv/resolv.conf /etc/resolv.conf"
-    unchanged_by d fails on d rollcall resolver enable
-    printed 'doctor --snippet resolv'
+    fails on d rollcall resolver enable
+    printed '^#rollcall: nameserver'
+    succeeds on d rollcall resolver disable
     succeeds on d mv /srv/resolv.conf /etc/resolv.conf
 
     heading "a single server"
@@ -217,7 +218,7 @@ upgrade_d() { on d sh -c "$apt install --reinstall /srv/rollcall-client_*.deb /s
 test_refused_upgrade() {
     succeeds on d sh -ec 'rm /etc/rollcall/resolver/name-servers; sha256sum /usr/*bin/rollcall* >/srv/sums'
     fails upgrade_d
-    printed 'run: rollcall resolver enable'
+    printed 'run: sudo rollcall resolver enable'
     succeeds on d sha256sum --check /srv/sums
     fails prints . on d dpkg --audit
     succeeds on d rollcall resolver enable

@@ -39,6 +39,8 @@ import cluster as real_cluster  # noqa: E402
 import hosts  # noqa: E402
 import outcomes  # noqa: E402
 import rollcall_server  # noqa: E402
+import tools  # noqa: E402
+from fake_systemd_host import FakeSystemdHost  # noqa: E402
 from lone_host import LoneHost  # noqa: E402
 
 TEST_SECONDS = 400  # catches hung tests; individual waits time out in tests/lib/python/waiting.py
@@ -198,6 +200,29 @@ def previous_release():
     if not directory:
         pytest.skip("ROLLCALL_TEST_OLD_RELEASE is not set; run make check-compatibility")
     return os.path.abspath(os.path.join(directory, "1.2.0"))
+
+
+@pytest.fixture
+def boot():
+    """Returns a function that takes host names, and returns new FakeSystemdHosts. A name keeps its address."""
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    if not all(map(tools.find, ("etcd", "etcdctl", "jq"))):
+        pytest.skip("apt-get install etcd-server etcd-client jq")
+    network, namespaces, booted = hosts.Hosts(0), {}, []
+
+    def start(*names):
+        for name in names:
+            if name not in namespaces:
+                namespaces[name] = hosts.Namespace()
+                network.add(namespaces[name])
+            booted.append(FakeSystemdHost(name, namespaces[name]))
+        return booted[-len(names):]
+
+    yield start
+    for host in booted:
+        host.power_off()
+    network.close()
 
 
 @pytest.fixture

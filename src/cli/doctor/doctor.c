@@ -79,7 +79,7 @@ void doctor_advise_config(struct doctor *d, const char *action)
     if (is_dev(d))
         buf_printf(&d->advice, "rollcalld --dev --config %s\n", path);
     else
-        buf_printf(&d->advice, "systemctl %s rollcalld\n", has_no_file ? "restart" : action);
+        buf_printf(&d->advice, "sudo systemctl %s rollcalld\n", has_no_file ? "restart" : action);
 }
 
 void doctor_advise_listen(struct doctor *d, const char *address)

@@ -35,7 +35,7 @@
 #define RESOLVER_ADDRESSES ROLLCALL_CONFIG_DIR "/resolver/name-servers"
 
 #define RESOLVED_STUB "127.0.0.53"
-#define NSCD_ADVICE   "# File: /etc/nscd.conf\n# Then: systemctl restart nscd\nenable-cache hosts no\n"
+#define NSCD_ADVICE   "# File: /etc/nscd.conf\n# Then: sudo systemctl restart nscd\nenable-cache hosts no\n"
 
 enum doctor_state { DOCTOR_OK, DOCTOR_WARNING, DOCTOR_ERROR };
 

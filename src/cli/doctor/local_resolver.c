@@ -74,7 +74,8 @@ void doctor_local_resolver(struct doctor *d)
         return;
     text[strcspn(text, " \n")] = '\0';
     if (!doctor_is_rollcalld(d, text)) {
-        buf_puts(&d->advice, "See `journalctl -u rollcall-resolver`, and run `sudo rollcall resolver enable` again.\n");
+        buf_puts(&d->advice,
+                 "See `sudo journalctl -u rollcall-resolver`, and run `sudo rollcall resolver enable` again.\n");
         doctor_report(d, DOCTOR_WARNING, "the local resolver does not respond on %s, so lookups are slow or fail",
                       text);
     }

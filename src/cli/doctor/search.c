@@ -159,7 +159,7 @@ static void check_link_domain(struct doctor *d, unsigned link, const char *domai
         return;
     if (has_resolver)
         buf_puts(&d->advice, "# File: " ROLLCALL_CONFIG_DIR "/resolver/conf.d/vpn.conf\n"
-                             "# Then: systemctl restart rollcall-resolver\n");
+                             "# Then: sudo systemctl restart rollcall-resolver\n");
     else
         doctor_advise_config(d, "reload");
     buf_printf(&d->advice, "[forward %s]\nupstreams = %s\n", domain, server);

@@ -301,8 +301,9 @@ static void report_unreachable(struct doctor *d, const struct err *e)
         buf_printf(&d->advice, "Use --token-file FILE to authenticate, or --dns ADDRESS to check only DNS.\n");
         doctor_report(d, DOCTOR_ERROR, "%s", e->text);
     } else if (has_resolver_without_servers(d)) {
-        buf_puts(&d->advice, "On each server, run: systemctl start rollcalld || journalctl -u rollcalld -n 20\n"
-                             "If rollcalld is running there, check the network and the firewalls.\n");
+        buf_puts(&d->advice,
+                 "On each server, run: sudo systemctl start rollcalld || sudo journalctl -u rollcalld -n 20\n"
+                 "If rollcalld is running there, check the network and the firewalls.\n");
         doctor_report(d, DOCTOR_ERROR,
                       "%s; the local resolver reaches no server either, and repeats its last responses", e->text);
     } else if (find_by_dns(d, false)) {
@@ -314,7 +315,7 @@ static void report_unreachable(struct doctor *d, const struct err *e)
         doctor_report(d, DOCTOR_WARNING, "%s; the checks use the name server %s instead", e->text, d->address);
     } else {
         buf_printf(&d->advice,
-                   "# Then: systemctl start rollcalld || journalctl -u rollcalld -n 20\n"
+                   "# Then: sudo systemctl start rollcalld || sudo journalctl -u rollcalld -n 20\n"
                    "If rollcalld runs on another host, specify its DNS address: rollcall doctor --dns ADDRESS\n");
         doctor_report(d, DOCTOR_ERROR, "%s", e->text);
         check_port(d);
@@ -373,7 +374,7 @@ static void report_dns_failure(struct doctor *d, const struct err *cause)
         doctor_advise_allow(d, "dns", "");
         doctor_report(d, DOCTOR_ERROR, "%s refuses queries from this host", d->address);
     } else if (cause->code == ERR_UNAVAILABLE) {
-        buf_printf(&d->advice, "# Then: journalctl -u rollcalld -n 20\n");
+        buf_printf(&d->advice, "# Then: sudo journalctl -u rollcalld -n 20\n");
         doctor_report(d, DOCTOR_ERROR, "the server at %s port %s is starting and has not loaded its store yet: %s",
                       d->address, d->port, cause->text);
     } else if (cause->code == ERR_NOTFOUND) {
@@ -491,7 +492,7 @@ void doctor_forwarding(struct doctor *d)
 
 /* ── etcd ── */
 
-#define ETCD_ADVICE "On each etcd host, run: systemctl start etcd || journalctl -u etcd -n 20\n"
+#define ETCD_ADVICE "On each etcd host, run: sudo systemctl start etcd || sudo journalctl -u etcd -n 20\n"
 
 /* Reports a warning of cluster_summary_warn as a finding of the doctor `arg`. */
 static void warn(void *arg, const char *text)

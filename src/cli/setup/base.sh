@@ -39,8 +39,14 @@ usage_error() {
     exit 2
 }
 
+# ── steps ──
+
+# A variable would not outlast the subshell of a pipeline.
+has_changed() { [ -e "$tmp/changed" ]; }
+
 # step DESCRIPTION COMMAND...: every change is made in a step, so that a dry run only has to skip the command.
 step() {
+    : >"$tmp/changed"
     if [ -n "$is_dry_run" ]; then
         say "would $1"
         return
@@ -49,7 +55,40 @@ step() {
     "${@:2}"
 }
 
+# ensure DESCRIPTION COMMAND...: a step that may find nothing to do, and is then not announced. Its command must call
+# note_change before it changes anything, because a dry run executes it up to there.
+ensure() {
+    if has_changed; then
+        step "$@"
+    elif [ -n "$is_dry_run" ]; then
+        "${@:2}" <&0 &>/dev/null & # In a condition, the command would continue after an error.
+        wait $! || step "$@"
+    else
+        echo "- $1" >"$tmp/announcement"
+        "${@:2}"
+        rm "$tmp/announcement"
+    fi
+}
+
+note_change() {
+    [ -z "$is_dry_run" ] || exit 1
+    has_changed || [ ! -e "$tmp/announcement" ] || cat "$tmp/announcement" >&2
+    : >"$tmp/changed"
+}
+
 conclude() { [ -n "$is_dry_run" ] || say "$@"; }
+
+# Ends a command that configuration management repeats. It looks for this sentence.
+report_changes() { # [CONCLUSION if there were any]
+    local changed=true
+    if ! has_changed; then
+        changed=false
+        say "Nothing has changed."
+    elif [ $# -gt 0 ]; then
+        conclude "$1"
+    fi
+    [ -z "$is_json" ] || echo "{\"changed\":$changed}"
+}
 
 # Asks on the terminal, because standard input may carry an invitation.
 confirm() { # WARNING
@@ -70,12 +109,30 @@ quietly() {
     output=$("$@" 2>&1 </dev/null) || fail "${1##*/} failed: $output"
 }
 
+# Unlike $SECONDS, this does not jump when a new host sets its clock.
+uptime_s() { cut -d . -f 1 /proc/uptime; }
+
 # retry SECONDS GOAL COMMAND...: repeats the command until it succeeds.
 retry() {
-    local deadline=$((SECONDS + $1)) output
+    local deadline=$(($(uptime_s) + $1)) output
     until output=$("${@:3}" 2>&1 </dev/null); do
-        [ $SECONDS -lt $deadline ] || fail "cannot $2: $(tail -n 1 <<<"${output#"$program: "}")"
+        [ "$(uptime_s)" -lt $deadline ] || fail "cannot $2: $(last_error "$output")"
         sleep 0.3
+    done
+}
+
+last_error() { tail -n 1 <<<"${1#"$program: "}"; } # OUTPUT
+
+wait_deadline=0 # the end of --max-wait, as uptime_s
+
+# await GOAL COMMAND...: repeats the command until it succeeds or --max-wait is over, and says why it is waiting.
+# The caller then makes its usual attempt, which reports any error.
+await() {
+    local output reported=-
+    while [ "$(uptime_s)" -lt $wait_deadline ] && ! output=$("${@:2}" 2>&1 </dev/null); do
+        [ "$output" = "$reported" ] || say "waiting to $1${output:+: $(last_error "$output")}"
+        reported=$output
+        sleep 2
     done
 }
 
@@ -85,32 +142,24 @@ is_among() { [[ " ${2//$'\n'/ } " == *" $1 "* ]]; }
 is_installed() { command -v "$1" >/dev/null; }
 
 need() { # PROGRAM PACKAGE
-    is_installed "$1" || fail "$1 is not installed; run: apt-get install $2"
+    is_installed "$1" || fail "$1 is not installed; run: sudo apt-get install $2"
 }
 
 # ── files ──
 
-# A variable would not outlast the subshell of a pipeline.
-note_change() { : >"$tmp/changed"; }
-has_changed() { [ -e "$tmp/changed" ]; }
-
 # put FILE MODE [GROUP]: replaces the file atomically with standard input, unless it is already the same.
 put() {
-    local new=${1%/*}/.${1##*/}.new
-    (umask 022 && mkdir -p "${1%/*}")
-    cat >"$new"
-    [ -s "$new" ] || fail "cannot generate $1"
-    [ $# -lt 3 ] || chgrp "$3" "$new"
-    chmod "$2" "$new"
-    if [ ! -L "$1" ] && cmp -s "$new" "$1"; then
-        chmod --reference="$new" "$1"
-        chgrp --reference="$new" "$1"
-        rm "$new"
-    else
-        sync "$new"
-        mv "$new" "$1"
-        note_change
+    local content=$tmp/put.$BASHPID new=${1%/*}/.${1##*/}.new
+    cat >"$content"
+    [ -s "$content" ] || fail "cannot generate $1"
+    if [ ! -L "$1" ] && cmp -s "$content" "$1" && [[ $(stat -c %a:%G "$1") == $2:${3:-*} ]]; then
+        return
     fi
+    note_change
+    (umask 022 && mkdir -p "${1%/*}")
+    install -m "$2" ${3:+-g "$3"} "$content" "$new"
+    sync "$new"
+    mv "$new" "$1"
 }
 
 # when_changed NAME FILE... -- COMMAND...: runs the command unless it has succeeded with these contents before. A flag
@@ -125,6 +174,7 @@ when_changed() {
     done
     sum=$(cat "${files[@]}" | sha256sum)
     if [ "$sum" != "$(cat "$stamp" 2>/dev/null)" ]; then
+        note_change
         "${@:2}"
         mkdir -p "$stamps"
         echo "$sum" >"$stamp"
@@ -143,10 +193,15 @@ enable_unit() {
     quietly systemctl enable "$1"
 }
 
+activate_unit() {
+    ! is_active "$1" || return 0
+    note_change
+    systemctl start "$1"
+}
+
 start_unit() {
     enable_unit "$1"
-    is_active "$1" || note_change
-    systemctl start "$1"
+    activate_unit "$1"
 }
 
 is_active() { systemctl --quiet is-active "$1"; }

@@ -7,11 +7,42 @@ certificate_days=1095
 member_common_name=rollcall-etcd-member
 new_key=(-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes)
 
-create_ca() { # FILE
-    quietly openssl req -x509 "${new_key[@]}" -days $ca_days -subj "/CN=rollcall CA $(openssl rand -hex 4)" \
-        -addext keyUsage=critical,keyCertSign -keyout "$tmp/new.key" -out "$tmp/new.pem"
-    cat "$tmp/new.key" "$tmp/new.pem" | put "$1" 600
+# certify COMMON_NAME DAYS EXTENSIONS SIGNER_OPTION...: prints a new key and its certificate.
+#
+# It is valid from a day ago, because a new host's clock may be behind, or be set to local time. Before OpenSSL 3.4,
+# only `openssl ca` can do that, and it needs a database.
+certify() {
+    cat >"$tmp/ca.conf" <<END
+[ca]
+default_ca = cluster
+[cluster]
+database = $tmp/index
+new_certs_dir = $tmp
+rand_serial = yes
+default_md = sha256
+policy = policy
+x509_extensions = extensions
+[policy]
+commonName = supplied
+[extensions]
+subjectKeyIdentifier = hash
+authorityKeyIdentifier = keyid
+$3
+END
+    : >"$tmp/index"
+    quietly openssl req "${new_key[@]}" -subj "/CN=$1" -keyout "$tmp/new.key" -out "$tmp/new.csr"
+    quietly openssl ca -batch -notext -config "$tmp/ca.conf" -in "$tmp/new.csr" -out "$tmp/new.pem" \
+        -startdate "$(date -u -d '1 day ago' +%Y%m%d%H%M%SZ)" -days "$2" "${@:4}"
+    cat "$tmp/new.key" "$tmp/new.pem"
 }
+
+create_ca() { # FILE
+    certify "rollcall CA $(openssl rand -hex 4)" $ca_days "basicConstraints = critical,CA:TRUE
+keyUsage = critical,keyCertSign" -selfsign -keyfile "$tmp/new.key" | put "$1" 600
+}
+
+# Prints the Unix time at which the certificate expires.
+expiry_of() { date -d "$(openssl x509 -in "$1" -noout -enddate | cut -d = -f 2)" +%s; }
 
 is_signed_by() { openssl verify -CAfile "$1" "$2" >/dev/null 2>&1; }
 
@@ -26,21 +57,16 @@ check_own_certificate() {
     [ -e "$credentials/node.pem" ] || return 0
     end=$(openssl x509 -in "$credentials/node.pem" -noout -enddate -checkend 0) && return
     end=${end%%$'\n'*}
-    fail "this host's certificate expired on ${end#*=}; on the server that has the CA key, run: rollcall cluster renew"
+    fail "this host's certificate expired on ${end#*=}; on the server that has the CA key, run:" \
+        "sudo rollcall cluster renew"
 }
 
 # issue SIGNER COMMON_NAME NAME ADDRESS: prints a new key and its certificate.
 issue() {
-    cat >"$tmp/extensions" <<END
-basicConstraints=critical,CA:FALSE
-keyUsage=critical,digitalSignature
-extendedKeyUsage=serverAuth,clientAuth
-subjectAltName=IP:$4,IP:127.0.0.1,DNS:$3,DNS:localhost
-END
-    quietly openssl req "${new_key[@]}" -subj "/CN=$2" -keyout "$tmp/new.key" -out "$tmp/new.csr"
-    quietly openssl x509 -req -in "$tmp/new.csr" -CA "$1" -CAkey "$1" -set_serial "0x$(openssl rand -hex 16)" \
-        -days "$certificate_days" -extfile "$tmp/extensions" -out "$tmp/new.pem"
-    cat "$tmp/new.key" "$tmp/new.pem"
+    certify "$2" "$certificate_days" "basicConstraints = critical,CA:FALSE
+keyUsage = critical,digitalSignature
+extendedKeyUsage = serverAuth,clientAuth
+subjectAltName = IP:$4,IP:127.0.0.1,DNS:$3,DNS:localhost" -cert "$1" -keyfile "$1"
 }
 
 # issue_certificates ROLE NAME ADDRESS: adds those of the role to $bundle. Only a member's certificate opens etcd's peer
@@ -157,8 +183,8 @@ need_newest_ca_key() {
 
 describe_only_ca() {
     local created
-    created=$(openssl x509 -in "$ca_key" -noout -startdate)
-    echo "the CA of ${created#*=} is still in use; to replace it, start with: rollcall cluster ca add"
+    created=$(date -u -d "@$(($(expiry_of "$ca_key") - ca_days * 86400))" '+%F %R UTC')
+    echo "the CA of $created is still in use; to replace it, start with: sudo rollcall cluster ca add"
 }
 
 stage_add() {
@@ -187,7 +213,7 @@ stage_switch() {
 }
 
 stage_retire() {
-    [ ! -e "$next_ca_key" ] || fail "the new CA is not in use yet; run: rollcall cluster ca switch"
+    [ ! -e "$next_ca_key" ] || fail "the new CA is not in use yet; run: sudo rollcall cluster ca switch"
     need_newest_ca_key
     if ! trusts_only_own_ca; then
         check_stage_complete
@@ -201,7 +227,7 @@ stage_retire() {
 }
 
 command_ca() {
-    local renewal='rollcall cluster renew NAME | ssh NAME sudo rollcall cluster join'
+    local renewal='sudo rollcall cluster renew NAME | ssh NAME sudo rollcall cluster join'
     check_operands 1 1 "add, switch or retire"
     [[ ${operands[0]} =~ ^(add|switch|retire)$ ]] || usage_error "ca: expected add, switch or retire"
     begin

@@ -37,7 +37,7 @@ need_quorum() {
     check_own_certificate
     fail "cannot reach an etcd quorum on port $client_port of ${servers[*]}.
 Check the servers, the firewall, and whether their certificates have expired (see rollcall cluster renew).
-If half of the servers are lost permanently, use rollcall cluster restore."
+If half of the servers are lost permanently, use sudo rollcall cluster restore."
 }
 
 # Prints ID ADDRESS KIND NAME for each member. KIND is `voter` or `learner`. A member that never started has no name.
@@ -141,10 +141,10 @@ END
 apply_etcd() {
     configure_etcd
     when_changed etcd "$etcd_environment" "$state/ca.pem" -- systemctl restart etcd
-    systemctl start etcd
+    activate_unit etcd
 }
 
-wait_for_quorum() { retry 60 "use this host's etcd; see journalctl -u etcd" member_commits "$address"; }
+wait_for_quorum() { retry 60 "use this host's etcd; see sudo journalctl -u etcd" member_commits "$address"; }
 
 # Stops the member, and keeps its data. The data of an earlier time stays too, because it may be the better one.
 set_etcd_data_aside() {
@@ -162,7 +162,7 @@ found_etcd() {
     enable_unit etcd
     wait_for_quorum
     # If the data directory is ever lost, etcd must fail instead of starting a second cluster.
-    sed -i 's/_STATE=new$/_STATE=existing/' "$etcd_bootstrap"
+    sed 's/_STATE=new$/_STATE=existing/' "$etcd_bootstrap" | put "$etcd_bootstrap" 644
 }
 
 # ── membership ──
@@ -187,9 +187,10 @@ check_members() {
         if [ "$each_address" = "$address" ]; then
             continue
         elif [ "$kind" = learner ]; then
-            fail "the join of $each_address is incomplete; repeat it, or use: rollcall cluster remove $each_address"
+            fail "the join of $each_address is incomplete; repeat it, or use:" \
+                "sudo rollcall cluster remove $each_address"
         elif [ "$each" = "$name" ]; then
-            fail "the server $each_address is already named $name; to take its place, use rollcall cluster replace"
+            fail "the server $each_address is already named $name; to take its place, use sudo rollcall cluster replace"
         elif ! member_responds "$each_address"; then
             fail "etcd adds no member while the server $each does not respond; start, remove or replace it first"
         fi
@@ -219,7 +220,8 @@ add_learner() {
 start_member() {
     apply_etcd
     enable_unit etcd
-    retry 120 "start etcd; see journalctl -u etcd, and check that port $peer_port is open" member_responds "$address"
+    retry 120 "start etcd; see sudo journalctl -u etcd, and check that port $peer_port is open" \
+        member_responds "$address"
 }
 
 try_promote() {

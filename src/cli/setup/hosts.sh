@@ -194,15 +194,15 @@ check_role_is_kept() { # ROLE
     local tokens
     find_host "$target"
     if [ -n "$known_name" ] && [ "$known_role" != "$1" ] && [ "$known_state" != removed ]; then
-        fail "$target is a $known_role; to make it a $1, first run: rollcall cluster remove $target"
+        fail "$target is a $known_role; to make it a $1, first run: sudo rollcall cluster remove $target"
     fi
     tokens=$(list_tokens | select_tokens admin "$target")
     if [ "$1" != server ] && [ -n "$tokens" ]; then
-        fail "$target still has an admin token; first run: rollcall token revoke ${tokens%% *}"
+        fail "$target still has an admin token; first run: sudo rollcall token revoke ${tokens%% *}"
     fi
 }
 
-advice_if_taken='choose another, or use rollcall cluster remove or replace'
+advice_if_taken='choose another, or use sudo rollcall cluster remove or replace'
 
 # An invitation may be repeated, but must not give away the name or the address of another host.
 check_name_is_free() {
@@ -262,17 +262,17 @@ need_programs() { # ROLE
         is_installed etcd || packages+=(etcd-server)
         is_installed etcdctl || packages+=(etcd-client)
     fi
-    [ ${#packages[@]} -eq 0 ] || fail "a $1 needs more packages; run: apt-get install ${packages[*]}"
+    [ ${#packages[@]} -eq 0 ] || fail "a $1 needs more packages; run: sudo apt-get install ${packages[*]}"
 }
 
 check_invitation_is_for_this_host() {
     # After a total loss, `init` gives the cluster a new ID, but can keep its CA.
     if [ "$cluster_id" != "${invitation[cluster]}" ] && ! cmp -s "$state/ca.pem" "$bundle/ca.pem"; then
-        fail "this host is part of another cluster; run rollcall cluster leave first"
+        fail "this host is part of another cluster; run sudo rollcall cluster leave first"
     fi
     if [ "$name $role" != "${invitation[name]} ${invitation[role]}" ]; then
         fail "this host is the $role $name, but the invitation is for the ${invitation[role]} ${invitation[name]};" \
-            "to change that, first run: rollcall cluster leave"
+            "to change that, first run: sudo rollcall cluster leave"
     fi
     if [ "$address" != "${invitation[address]}" ] && [ "${invitation[kind]}" = renew ]; then
         fail "this host has joined at $address, but the renewal is for ${invitation[address]}"
@@ -284,7 +284,7 @@ adopt_invitation() {
         load_identity
         check_invitation_is_for_this_host
     elif [ "${invitation[kind]}" = renew ]; then
-        fail "this host has not joined, so there is nothing to renew; use rollcall cluster invite"
+        fail "this host has not joined, so there is nothing to renew; use sudo rollcall cluster invite"
     fi
     check_invitation_is_current
     cluster_id=${invitation[cluster]} name=${invitation[name]} role=${invitation[role]} address=${invitation[address]}
@@ -314,56 +314,76 @@ install_invitation() {
     save_identity
     put "$state/version" 644 <<<"${invitation[version]}"
     install_credentials
-    invitation_sum | put "$applied_invitation" 600
+    # This record is no change of the host, since each invitation of a server or a node differs.
+    [ -z "$is_dry_run" ] || return 0
+    mkdir -p "$stamps"
+    invitation_sum >"$applied_invitation"
 }
 
 join_as_server() {
     local kind
     check_etcd_version
     check_etcd_unused
+    await "reach an etcd quorum" has_quorum
     need_quorum
     find_member "$address"
     kind=$member_kind
     if [ "$kind" != voter ]; then
         check_members
     elif [ ! -d "$etcd_data/member" ]; then
-        fail "this server has lost its etcd data; use: rollcall cluster replace $name=$address"
+        fail "this server has lost its etcd data; use: sudo rollcall cluster replace $name=$address"
     fi
-    step "install the certificates and tokens in $state" install_invitation
+    ensure "install the certificates and tokens in $state" install_invitation
     [ "$kind" = voter ] || step "add this host to etcd as a learner, which has no vote" add_learner
-    step "start etcd" start_member
-    step "run rollcalld as a node, with $node_config" start_node
+    ensure "start etcd" start_member
+    ensure "run rollcalld as a node, with $node_config" start_node
     [ "$kind" = voter ] || step "promote this host to a voting member" promote_learner
-    step "update this host's list of servers" follow_servers
+    ensure "update this host's list of servers" follow_servers
 }
 
 # The last steps of `init` and `join`.
 finish_joining() {
-    step "write $client_config, and start the agent" start_agent
+    ensure "write $client_config, and start the agent" start_agent
     [ ! -e "$own_instances" ] || step "hand this host's instances to the agent" hand_over_instances
-    step "start the timer that follows changes of the servers" start_refresh_timer
-    [ -z "$with_resolver" ] || step "point the resolver at the cluster, and verify it" enable_resolver
+    ensure "start the timer that follows changes of the servers" start_refresh_timer
+    [ -z "$with_resolver" ] || ensure "point the resolver at the cluster, and verify it" enable_resolver
+}
+
+# Fails unless a server accepts the token, or clearly rejects the invitation. A certificate that is only out of its
+# period may be due to this host's clock.
+has_verdict_on_invitation() {
+    local output
+    output=$(as_host status server 2>&1) && return
+    [[ $output =~ WRONGPASS|NOAUTH|NOPERM ]] && return
+    [[ $output == *'invalid peer certificate'* && ! $output =~ not\ yet\ valid|has\ expired ]] || fail "$output"
 }
 
 # A token that has just been created may take a second to reach the other nodes.
 check_invited_token() {
     [ -e "$bundle/host.token" ] || return 0
     credentials=$bundle
+    await "reach a server" has_verdict_on_invitation
     retry 2 "use the invitation" as_host status server
 }
+
+# A node may lack etcdctl.
+server_has_quorum() { as_host status cluster --json | jq -e '.cluster.fresh == 1' >/dev/null; }
 
 join_cluster() {
     if runs_node; then
         check_settings
         confirm_standalone_is_unused
+        ! has_identity || keep_own_certificates
     fi
     if [ "$role" = server ]; then
         join_as_server
     else
-        step "install the certificates and the token in $state" install_invitation
-        ! runs_node || step "run rollcalld as a node, with $node_config" start_node
+        ! runs_node || await "reach an etcd quorum" server_has_quorum
+        ensure "install the certificates and the token in $state" install_invitation
+        ! runs_node || ensure "run rollcalld as a node, with $node_config" start_node
     fi
     finish_joining
+    has_changed || return 0
     conclude "$name has joined as a $role."
     if [ "$role" = server ] && [ $((${#servers[@]} % 2)) -eq 0 ]; then
         conclude "${#servers[@]} servers tolerate no more failures than $((${#servers[@]} - 1)); add another."
@@ -388,14 +408,14 @@ command_join() {
         check_own_address "$address"
         check_certificates
     fi
-    check_resolver_options
     check_invited_token
+    check_resolver_options
     if [ "${invitation[kind]}" = join ]; then
         join_cluster
     else
-        step "install the renewed credentials in $state, and apply them" apply_renewal install_invitation
+        ensure "install the renewed credentials in $state, and apply them" apply_renewal install_invitation
     fi
-    has_changed || conclude "Nothing has changed."
+    report_changes
 }
 
 # ── refresh ──
@@ -403,7 +423,7 @@ command_join() {
 # New endpoints would replace the node's process, and the cluster would take the new one for a node that has returned.
 check_not_removed() {
     if ! is_among "$address" "${servers[*]}"; then
-        fail "this server is no longer a member; run rollcall cluster leave here, or replace on another server"
+        fail "this server is no longer a member; run sudo rollcall cluster leave here, or replace on another server"
     fi
 }
 
@@ -481,6 +501,7 @@ apply_renewal() {
     fi
     "$1"
     [ "$role" != server ] || apply_etcd
+    note_change
     if is_active rollcalld; then
         systemctl reload rollcalld
     else
@@ -509,7 +530,7 @@ Do not continue if it has been removed: new certificates would give it full acce
 # Like find_host, but fails unless the target can be renewed.
 find_host_to_renew() {
     find_host "$target"
-    [ -n "$known_name" ] || fail "there is no host named $target; see rollcall cluster list"
+    [ -n "$known_name" ] || fail "there is no host named $target; see sudo rollcall cluster list"
     [ "$known_state" != removed ] || fail "$target has been removed; to take it back, invite it"
     [ -z "$with_ca_key" ] || [ "$known_role" = server ] || fail "--with-ca-key applies only to a server"
     [ "$known_role" != host ] && [ "$known_address" = - ] || return 0
@@ -645,11 +666,11 @@ command_remove() {
         [ "$known_role" != host ] || confirm_shared_removal "$known_name"
         remove_known_host
         if [ "$known_state" != down ] && [ "$known_state" != invited ]; then
-            say "If $known_name is still running, run there: rollcall cluster leave"
+            say "If $known_name is still running, run there: sudo rollcall cluster leave"
         fi
         if [ "$known_role" != host ]; then
             say "If $known_name is in the wrong hands, replace the CA and all tokens;" \
-                "start with: rollcall cluster ca add"
+                "start with: sudo rollcall cluster ca add"
         fi
     fi
 }
@@ -665,14 +686,15 @@ command_replace() {
     check_address_is_free
     find_host "$target"
     if [ -z "$known_name" ] || [[ $known_state =~ ^(invited|removed)$ ]]; then
-        say "There is no server $target to replace, so this only invites one. To undo: rollcall cluster remove $target"
+        say "There is no server $target to replace, so this only invites one." \
+            "To undo: sudo rollcall cluster remove $target"
     elif [ "$known_state" = detached ]; then
         say "$target has no etcd member to remove, so this only invites it again."
     elif ! member_responds "$known_address"; then
         confirm_loss_of_leases "$(tokens_of "$target")"
         remove_known_host
     elif [ "$known_address" != "$target_address" ]; then
-        fail "$target is working at $known_address; to move it, first run there: rollcall cluster leave"
+        fail "$target is working at $known_address; to move it, first run there: sudo rollcall cluster leave"
     fi
     invite server
 }
@@ -768,13 +790,13 @@ leave_cluster() {
     fi
     if [ -n "$heirs" ] && [ -e "$next_ca_key" ]; then
         confirm "This host has begun to replace the CA, and only it has the new key, $next_ca_key.
-First finish with rollcall cluster ca switch and retire, or else start again with ca add on another server."
+First finish with sudo rollcall cluster ca switch and retire, or else start again with ca add on another server."
     elif [ -n "$heirs" ]; then
         confirm "This host has the CA key. Unless another server has it too, first pass it on with:
-    rollcall cluster renew --with-ca-key NAME | ssh NAME sudo rollcall cluster join"
+    sudo rollcall cluster renew --with-ca-key NAME | ssh NAME sudo rollcall cluster join"
     fi
     if [ "$role" != server ] || { [ -n "$is_forced" ] && ! has_quorum; }; then
-        advice=" Unless you have done so, run on a server: rollcall cluster remove $name"
+        advice=" Unless you have done so, run on a server: sudo rollcall cluster remove $name"
     else
         plan_departure
     fi

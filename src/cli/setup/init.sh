@@ -35,7 +35,7 @@ and their services leave DNS when the leases end:
 $clients
 On this host, root's rollcall commands reconnect by themselves. Connect another host right afterwards, and then revoke
 its present token:
-    rollcall cluster invite --host NAME --write SERVICES | ssh HOST sudo rollcall cluster join"
+    sudo rollcall cluster invite --host NAME --write SERVICES | ssh HOST sudo rollcall cluster join"
 }
 
 # A token file is local, so the other nodes accept its tokens only if the store has them too.
@@ -106,7 +106,7 @@ share_local_settings() {
 
 switch_to_node() {
     configure_node
-    rm -f "$partial_copy" "$pause_password"
+    [ -n "$is_dry_run" ] || rm -f "$partial_copy" "$pause_password"
     start_node
 }
 
@@ -159,7 +159,7 @@ command_init() {
     need_programs server
     if has_identity; then
         load_identity
-        [ -e "$founder" ] || fail "this host has joined a cluster; run rollcall cluster leave first"
+        [ -e "$founder" ] || fail "this host has joined a cluster; run sudo rollcall cluster leave first"
         if [ "${operands[0]:-$name=$address}" != "$name=$address" ]; then
             fail "this host is already the server $name=$address"
         fi
@@ -179,16 +179,16 @@ command_init() {
     elif ! has_identity && [ -s "$(setting store path "$(server_state_dir)/registry.db")" ]; then
         confirm "rollcalld is not running, so the cluster will start without its registrations."
     fi
-    step "mark this host as the first server, $name=$address" put "$founder" 644 <<<"$name"
-    step "create the CA and this host's certificates in $state" create_credentials
-    step "start etcd" found_etcd
+    ensure "mark this host as the first server, $name=$address" put "$founder" 644 <<<"$name"
+    ensure "create the CA and this host's certificates in $state" create_credentials
+    ensure "start etcd" found_etcd
     if [ ! -e "$node_config" ]; then
         step "create this host's tokens, and copy the registrations and settings to etcd" copy_to_etcd
     fi
-    step "run rollcalld as a node, with $node_config" switch_to_node
+    ensure "run rollcalld as a node, with $node_config" switch_to_node
     finish_joining
     [ -n "$is_dry_run" ] || warn_of_loopback_instances
-    conclude "The cluster is running. Keep a copy of $ca_key in a safe place."
+    report_changes "The cluster is running. Keep a copy of $ca_key in a safe place."
 }
 
 # ── restore ──
@@ -225,7 +225,7 @@ command_restore() {
     others=$(current_other_servers)
     for each in $others; do
         if member_responds "$each"; then
-            fail "etcd is running on $each, which would become a second cluster; run there: systemctl stop etcd"
+            fail "etcd is running on $each, which would become a second cluster; run there: sudo systemctl stop etcd"
         fi
     done
     if [ ${#operands[@]} -eq 1 ]; then
@@ -239,5 +239,5 @@ command_restore() {
     step "verify this host's tokens" regain_access
     step "wait until the nodes have written back what etcd lacks" wait_for_write_back
     step "update this host's list of servers" apply_all
-    [ -z "$others" ] || conclude "Next, add the other servers again with rollcall cluster replace."
+    [ -z "$others" ] || conclude "Next, add the other servers again with sudo rollcall cluster replace."
 }

@@ -108,14 +108,37 @@ check_certificates() {
     local file output
     for file in "$bundle"/node.pem "$bundle"/member.pem; do
         [ -e "$file" ] || continue
-        # A certificate is valid from the second in which it was issued, and this host's clock may be behind.
+        # Release 2.0 issues certificates that are valid only from that second, and a new host may yet set its clock.
+        await "use the certificate ${file##*/}" is_in_force "$file"
         retry 30 "use the certificate ${file##*/}; compare the clocks of the hosts" is_in_force "$file"
         output=$(openssl verify -CAfile "$bundle/ca.pem" -verify_ip "$address" "$file" 2>&1) ||
             invalid_invitation "$(grep -m 1 '^error' <<<"$output")"
     done
 }
 
-is_in_force() { [[ $(openssl verify -CAfile "$bundle/ca.pem" "$1" 2>&1) != *'not yet valid'* ]]; }
+is_in_force() {
+    [[ $(openssl verify -CAfile "$bundle/ca.pem" "$1" 2>&1) != *'not yet valid'* ]] || fail "it is not yet valid"
+}
+
+# Succeeds if the installed certificate does what the invitation's would, for at least half as long.
+is_as_good_as_invited() { # FILE
+    local own=$state/$1 invited=$bundle/$1
+    openssl verify -CAfile "$bundle/ca.pem" -verify_ip "$address" "$own" &>/dev/null &&
+        [ "$(openssl x509 -in "$own" -noout -issuer)" = "$(openssl x509 -in "$invited" -noout -issuer)" ] &&
+        [ $((2 * ($(expiry_of "$own") - EPOCHSECONDS))) -ge $(($(expiry_of "$invited") - EPOCHSECONDS)) ]
+}
+
+# Each invitation has new keys, but a host that has joined needs none. Only a renewal always replaces them.
+keep_own_certificates() {
+    local file serial files=(node.pem)
+    [ "$role" != server ] || files+=(member.pem)
+    for file in "${files[@]}"; do
+        is_as_good_as_invited "$file" || return 0
+    done
+    cp "${files[@]/#/$state/}" "$bundle"
+    read -r _ serial <<<"$(installed_version)"
+    invitation[version]="${invitation[version]% *} $serial"
+}
 
 # ── order ──
 

@@ -24,7 +24,8 @@ cluster: set up a cluster with TLS and tokens, and add or remove its hosts. Run 
 options:
   -n, --dry-run                 print the steps without changing anything
   -y, --yes                     do not ask for confirmation
-      --json                    list: print JSON
+      --json                    list: print JSON; init, join: print whether anything has changed
+      --max-wait DURATION       join: keep trying for this long, such as 30m, while no server can be reached
       --write SERVICES          invite, replace: the services that the host may register, such as 'web,api-*'
       --read SERVICES           invite, replace: further services that the host may list and watch
       --with-ca-key             invite, replace, renew: give the server a copy of the CA key
@@ -58,6 +59,7 @@ resolver: let this host's programs resolve service names. Run it as root.
 
 options:
   -n, --dry-run                 print the steps without changing anything
+      --json                    enable: print whether anything has changed
       --verify NAME             enable: a name that must still resolve; repeatable
   -s, --server ADDRESS          enable, outside a cluster: the servers (default: those of client.conf)
       --token-file FILE         enable, outside a cluster: a token for them
@@ -79,16 +81,16 @@ target='' target_address=- # the host that the command is about
 if [ "$subject" = resolver ]; then
     with_resolver=yes
     declare -A options_of=(
-        [enable]='--verify --server --token-file'
+        [enable]='--json --verify --server --token-file'
         [disable]='--server --token-file'
         [check]=' '
         [upgrade]=' '
     )
 else
     declare -A options_of=(
-        [init]='--days --resolver --verify --server --token-file'
+        [init]='--json --days --resolver --verify --server --token-file'
         [invite]='--server --node --host --write --read --with-ca-key --days'
-        [join]='--force --resolver --verify --server --token-file'
+        [join]='--json --max-wait --force --resolver --verify --server --token-file'
         [leave]='--force'
         [remove]='--force --purge'
         [replace]='--write --read --with-ca-key --days'
@@ -126,6 +128,14 @@ check_value() { # OPTION VALUE PATTERN EXPECTED
     [[ $2 =~ ^($3)$ ]] || usage_error "invalid $1 \"$2\": expected $4"
 }
 
+to_seconds() { # DURATION
+    case $1 in
+    *h) echo $((${1%h} * 3600)) ;;
+    *m) echo $((${1%m} * 60)) ;;
+    *) echo "${1%s}" ;;
+    esac
+}
+
 read_option_with_value() { # OPTION VALUE
     local scope='[A-Za-z0-9_*-]+(,[A-Za-z0-9_*-]+)*'
     case $command$1 in
@@ -148,6 +158,10 @@ read_option_with_value() { # OPTION VALUE
         check_value "$1" "$2" '[1-9][0-9]{0,3}' "a number from 1 to 9999"
         certificate_days=$2
         ;;
+    *--max-wait)
+        check_value "$1" "$2" '[1-9][0-9]{0,4}[smh]?' "a duration such as 90s, 30m or 2h"
+        wait_deadline=$(($(uptime_s) + $(to_seconds "$2")))
+        ;;
     *--verify)
         check_value "$1" "$2" '[A-Za-z0-9_][A-Za-z0-9_.-]*' "a host name"
         verified_names+=("$2")
@@ -169,7 +183,7 @@ read_arguments() {
         --purge) with_purge=yes given_options+=("$1") ;;
         --resolver) with_resolver=yes given_options+=("$1") ;;
         --with-ca-key) with_ca_key=yes given_options+=("$1") ;;
-        --server | --node | --host | --write | --read | --days | --verify | --token-file)
+        --server | --node | --host | --write | --read | --days | --max-wait | --verify | --token-file)
             [[ ${2:-} == [!-]* ]] || usage_error "$1 needs a value"
             given_options+=("$1")
             read_option_with_value "$1" "$2"

@@ -113,6 +113,7 @@ hide_networkd_servers() {
     local link drop_in
     while read -r link drop_in; do
         [ "$(link_setting default-route "$link")" = yes ] || continue
+        note_change
         printf '%s\n[Network]\nDNSDefaultRoute=no\n' "$resolver_generated" | put "$drop_in" 644
         resolvectl default-route "$link" no # A reload of systemd-networkd would interrupt the link.
     done < <(list_networkd_links)
@@ -121,9 +122,11 @@ hide_networkd_servers() {
 restore_networkd_servers() {
     local link drop_in
     for link in $(list_hidden_links); do
+        note_change
         resolvectl default-route "$link" yes || :
     done
     for drop_in in /etc/systemd/network/*.d/zz-rollcall.conf; do
+        note_change
         rm "$drop_in"
         rmdir --ignore-fail-on-non-empty "${drop_in%/*}"
     done
@@ -138,9 +141,13 @@ reload_resolved() {
 
 # Reloads systemd-resolved only if its settings change. when_changed would also reload where it finds no stamp.
 update_resolved_drop_in() {
-    diff -I '^#' "$tmp/drop-in" $resolved_drop_in >/dev/null 2>&1 || touch "$resolved_needs_reload"
+    if ! diff -I '^#' "$tmp/drop-in" $resolved_drop_in >/dev/null 2>&1; then
+        note_change
+        touch "$resolved_needs_reload"
+    fi
     put $resolved_drop_in 644 <"$tmp/drop-in"
     [ -e "$resolved_needs_reload" ] || return 0
+    note_change
     reload_resolved
     rm "$resolved_needs_reload"
 }

@@ -96,13 +96,13 @@ report_blocked_bridge() { # BRIDGE
     subnet=$(ip -4 route show dev "$1" proto kernel | awk 'NR == 1 { print $1 }')
     report error "containers on $1 cannot reach the local resolver" \
         "The firewall must forward and masquerade their traffic to rollcall0. With iptables, the rules are:" \
-        "  iptables -I FORWARD -i $1 -o rollcall0 -j ACCEPT" \
-        "  iptables -I FORWARD -i rollcall0 -o $1 -j ACCEPT" \
-        "  iptables -t nat -I POSTROUTING -s $subnet -o rollcall0 -j MASQUERADE" \
+        "  sudo iptables -I FORWARD -i $1 -o rollcall0 -j ACCEPT" \
+        "  sudo iptables -I FORWARD -i rollcall0 -o $1 -j ACCEPT" \
+        "  sudo iptables -t nat -I POSTROUTING -s $subnet -o rollcall0 -j MASQUERADE" \
         "With nftables, use the names of your own tables and chains in:" \
-        "  nft insert rule inet filter forward iifname $1 oifname rollcall0 accept" \
-        "  nft insert rule inet filter forward iifname rollcall0 oifname $1 accept" \
-        "  nft insert rule ip nat postrouting ip saddr $subnet oifname rollcall0 masquerade" \
+        "  sudo nft insert rule inet filter forward iifname $1 oifname rollcall0 accept" \
+        "  sudo nft insert rule inet filter forward iifname rollcall0 oifname $1 accept" \
+        "  sudo nft insert rule ip nat postrouting ip saddr $subnet oifname rollcall0 masquerade" \
         "Also add the rules to the firewall's configuration, or containers lose DNS at its next start."
     [ -e "$loopback_flag" ] || echo "  Without $loopback_address, each new network needs such rules too."
 }
@@ -255,7 +255,7 @@ command_check() {
     local manager
     check_operands 0 0
     is_resolver_enabled || fail "the resolver is not enabled"
-    manager=$(detect_manager 2>/dev/null) || manager=unknown
+    manager=$(detect_manager 2>/dev/null) # Without root, systemctl may complain.
     {
         check_set_up "$manager"
         check_prerequisites "$manager"

@@ -107,6 +107,7 @@ configure_node() {
     local output
     print_node_config >"$tmp/node.conf"
     ! cmp -s "$tmp/node.conf" "$node_config" || return 0
+    note_change
     if [ -e "$node_config" ]; then
         cp "$node_config" "$tmp/previous.conf"
     elif [ ! -e "$(server_state_dir)/closed" ] && [ -z "$(setting access tokens)$(setting registry password_file)" ]
@@ -130,7 +131,7 @@ node_is_ready() {
     [ "$node_state" = live ] || fail "it has not joined yet"
 }
 
-wait_for_node() { retry 60 "use this host's node; see journalctl -u rollcalld" node_is_ready; }
+wait_for_node() { retry 60 "use this host's node; see sudo journalctl -u rollcalld" node_is_ready; }
 
 # The running rollcalld hands its sockets to a new process, which loses no query.
 replace_process() {
@@ -160,6 +161,7 @@ start_node() {
     start_unit rollcalld
     # A node that was forgotten while it ran becomes a member again by restarting.
     if [ "$(own_node_state 2>/dev/null)" = leaving ]; then
+        note_change
         restart_node
     fi
     wait_for_node
@@ -232,6 +234,7 @@ enabled_clients=$state/enabled-clients
 note_enabled_clients() {
     local unit
     ! has_identity || return 0
+    note_change
     (umask 022 && mkdir -p "$state")
     for unit in rollcall-agent rollcall-virtual; do
         ! systemctl --quiet is-enabled $unit || echo $unit
@@ -296,7 +299,7 @@ load_servers_from_node() {
         [[ $each =~ ^$address_pattern$ ]] || fail "a server reports an etcd endpoint that is not an address"
         found+=("$each")
     done
-    [ ${#found[@]} -gt 0 ] || fail "no server responds at ${servers[*]}; use: rollcall cluster refresh ADDRESS"
+    [ ${#found[@]} -gt 0 ] || fail "no server responds at ${servers[*]}; use: sudo rollcall cluster refresh ADDRESS"
     order_servers "${found[*]}"
 }
 

@@ -43,7 +43,7 @@ END
 pause_standalone() {
     on_failure=resume_standalone
     configure_pause
-    retry 30 "pause rollcalld; see journalctl -u rollcalld" try_pause
+    retry 30 "pause rollcalld; see sudo journalctl -u rollcalld" try_pause
     rm "$pause_config"
     is_paused=yes
 }
@@ -51,7 +51,7 @@ pause_standalone() {
 resume_standalone() {
     rm -f "$pause_config"
     if [ -e "$pause_password" ] && is_standalone; then
-        retry 30 "let rollcalld accept clients again; run systemctl restart rollcalld" try_resume
+        retry 30 "let rollcalld accept clients again; run sudo systemctl restart rollcalld" try_resume
     fi
     rm -f "$pause_password"
 }
@@ -248,7 +248,7 @@ hand_over_instances() {
         elif [ -z "$awaited" ] && [ $SECONDS -ge $((latest + 5)) ]; then
             replace_copies "$copies"
         elif [ $SECONDS -ge $((latest + 30)) ]; then
-            fail "cannot hand $awaited to the agent; see journalctl -u rollcall-agent, and repeat init"
+            fail "cannot hand $awaited to the agent; see sudo journalctl -u rollcall-agent, and repeat init"
         else
             sleep 0.2
         fi

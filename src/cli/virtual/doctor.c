@@ -51,8 +51,9 @@ static bool check_address(struct doctor *d, const struct reply *item, bool is_on
                    ip_endpoint_address(&at, address));
         doctor_report(d, state, "this host has no route to %s (%s), so connections to it fail", name, text);
     } else if (rc != 0) {
-        buf_puts(&d->advice, "apt-get install nftables conntrack iproute2\nsystemctl enable --now rollcall-virtual\n"
-                             "# If it runs already: journalctl -u rollcall-virtual\n");
+        buf_puts(&d->advice,
+                 "sudo apt-get install nftables conntrack iproute2\nsudo systemctl enable --now rollcall-virtual\n"
+                 "# If it runs already: sudo journalctl -u rollcall-virtual\n");
         doctor_report(d, state, "this host has no rules for %s (%s), so connections to it fail", name, text);
     } else if (is_empty && reply_field_number(item, "unusable", 0) > 0) {
         doctor_report(d, DOCTOR_WARNING, "%s (%s) refuses connections: it has only instances " VIRTUAL_UNUSABLE, name,
@@ -74,9 +75,9 @@ static void check_firewalld(struct doctor *d)
     if (!is_running || !doctor_read(d, "/proc/sys/net/ipv4/ip_forward", forwards) || forwards[0] != '1')
         return;
     buf_puts(&d->advice, "# To keep an interface from them, add a table of your own:\n"
-                         "nft add table inet isolate\n"
-                         "nft add chain inet isolate early '{ type filter hook prerouting priority raw; }'\n"
-                         "nft add rule inet isolate early iifname INTERFACE ip daddr VIRTUAL-ADDRESS drop\n");
+                         "sudo nft add table inet isolate\n"
+                         "sudo nft add chain inet isolate early '{ type filter hook prerouting priority raw; }'\n"
+                         "sudo nft add rule inet isolate early iifname INTERFACE ip daddr VIRTUAL-ADDRESS drop\n");
     doctor_report(
         d, DOCTOR_WARNING,
         "firewalld lets this host's containers and virtual machines use virtual addresses, even from the zone "

@@ -157,7 +157,7 @@ static const char *refusal_reason(const struct server *s, pid_t pid)
     if (s->main_pid == 1 || pid == 0)
         return "cannot replace PID 1 of a container, because the container would stop; replace the container";
     if (sd_notify_socket() != NULL && !is_in_same_cgroup(pid))
-        return "the server is managed by systemd; use `systemctl reload rollcalld`, "
+        return "the server is managed by systemd; use `sudo systemctl reload rollcalld`, "
                "which also upgrades to a new binary";
     return NULL;
 }

@@ -14,3 +14,12 @@ int clock_gettime(clockid_t id, struct timespec *out)
         out->tv_sec += strtol(seconds, NULL, 10);
     return rc;
 }
+
+time_t time(time_t *out)
+{
+    struct timespec now = {0};
+    clock_gettime(CLOCK_REALTIME, &now);
+    if (out != NULL)
+        *out = now.tv_sec;
+    return now.tv_sec;
+}

@@ -94,3 +94,9 @@ class FakeSystemdHost:
 
     def log(self, unit):
         return self.path(f"/run/units/{unit}.log").read_text()
+
+
+def create_servers(first, *others):
+    first.run(f"rollcall cluster init {first.name}={first.address}")
+    for host in others:
+        host.join(first, f"invite --server {host.name}={host.address}")

@@ -83,6 +83,7 @@ def test_client_runs_the_script():
     ("invite --host app1 --write web --with-ca-key", "only to a server"),
     ("invite --host app1 --server b=10.0.0.2", "for one host"),
     ("join --verify example.com", "needs --resolver"),
+    ("join --max-wait soon", "invalid --max-wait"),
     ("remove", "expected NAME"),
     ("renew a b", 'unexpected argument "b"'),
     ("ca new", "expected add, switch or retire"),

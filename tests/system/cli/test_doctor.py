@@ -151,7 +151,7 @@ def test_unreachable_server_is_an_error(host, root):
     assert done.returncode == 1
     assert [f["check"] for f in found] == ["server", "nsswitch"]
     assert found[0]["message"] == "cannot reach rollcalld at 127.0.0.1:1: Connection refused"
-    assert found[0]["command"].startswith("systemctl start rollcalld")
+    assert found[0]["command"].startswith("sudo systemctl start rollcalld")
 
 
 def test_server_is_detected_through_dns(host):
@@ -223,7 +223,7 @@ def test_denied_client_advises_the_allow_option(host, root, server, section, che
     assert status == 1
     wrong = next(f for f in found if f["state"] == "error")
     assert wrong["check"] == check and wrong["lines"].endswith(lines) \
-        and wrong["command"] == "systemctl reload rollcalld"
+        and wrong["command"] == "sudo systemctl reload rollcalld"
     assert wrong["file"] == other.path("rollcalld.conf")
 
 

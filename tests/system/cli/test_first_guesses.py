@@ -265,7 +265,7 @@ def test_words_of_other_tools_name_ours(server):
         "unregister": "deregister", "unregster": "deregister", "rm": "deregister", "dereg": "deregister", "list": "ls",
         "PS": "ls", "get": "ls", "members": "status cluster", "version": "--version", "undrain": "drain --off",
         "unsilence": "silence SERVICE 0", "logs": "events", "REGISTER": "register", "help list": "ls",
-        "restart": "systemctl restart rollcalld", "token ls": "list", "token rm ci": "revoke",
+        "restart": "sudo systemctl restart rollcalld", "token ls": "list", "token rm ci": "revoke",
     }.items():
         fails(s, line, USAGE, f'did you mean "{meant}"?')
     for line, meant in {

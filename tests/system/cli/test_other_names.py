@@ -216,7 +216,7 @@ def test_the_printed_firewall_rules_admit_only_containers(site, program, firewal
     site.install("iptables", "iptables-nft")
     site.install("nft")
     site.host.run(f"{BRIDGE}\n{firewall}")
-    site.host.run("\n".join(re.findall(f"^ +({program} .*)", refusal(site), re.MULTILINE)))
+    site.host.run("\n".join(re.findall(f"^ +sudo ({program} .*)", refusal(site), re.MULTILINE)))
     site.host.run(ENABLE)
     assert not neighbour_gets_a_response(site)
     assert site.complaints() == ""

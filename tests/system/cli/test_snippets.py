@@ -252,7 +252,7 @@ def test_doctor_names_the_local_resolver_for_the_domain_of_a_vpn(host, server, m
         host.write("resolv.conf", "nameserver 127.0.0.80\n")
         (finding,) = bypassed_domains(host, *to_remote)
         assert finding["file"] == marker.replace("name-servers", "conf.d/vpn.conf")
-        assert finding["command"] == "systemctl restart rollcall-resolver"
+        assert finding["command"] == "sudo systemctl restart rollcall-resolver"
         resolver.stop()
         server(dns="127.0.0.80:53", config=finding["lines"], options={"forward.upstreams": UPSTREAM})
         assert host.resolve("wiki.vpn.example.org") == [ADDRESS]

@@ -9,40 +9,11 @@ import pytest
 
 import hosts
 import tools
-from fake_systemd_host import FakeSystemdHost
+from fake_systemd_host import create_servers
 from source_tree import source_path
 from waiting import wait_until
 
 pytestmark = pytest.mark.third_party
-
-
-@pytest.fixture
-def boot():
-    """Returns a function that takes host names, and returns new hosts. A name keeps its address."""
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    if not all(map(tools.find, ("etcd", "etcdctl", "jq"))):
-        pytest.skip("apt-get install etcd-server etcd-client jq")
-    network, namespaces, booted = hosts.Hosts(0), {}, []
-
-    def start(*names):
-        for name in names:
-            if name not in namespaces:
-                namespaces[name] = hosts.Namespace()
-                network.add(namespaces[name])
-            booted.append(FakeSystemdHost(name, namespaces[name]))
-        return booted[-len(names):]
-
-    yield start
-    for host in booted:
-        host.power_off()
-    network.close()
-
-
-def create_servers(first, *others):
-    first.run(f"rollcall cluster init {first.name}={first.address}")
-    for host in others:
-        host.join(first, f"invite --server {host.name}={host.address}")
 
 
 def valid_tokens(server):
@@ -292,7 +263,7 @@ def test_init_names_all_missing_packages(boot):
     a.run("""mkdir /run/bin; for program in /usr/bin/*; do ln -s $program /run/bin; done; rm -f /run/bin/{jq,etcd*}
         ln -sf $(command -v systemctl) /run/bin""")
     error = a.refusal("PATH=/run/bin $(command -v rollcall) cluster init")
-    assert error.endswith("apt-get install jq etcd-server etcd-client\n")
+    assert error.endswith("run: sudo apt-get install jq etcd-server etcd-client\n")
 
 
 def expire_certificates(first, *others):

@@ -71,9 +71,8 @@ static void etcd_problems_produce_warnings(void **state)
     assert_non_null(strstr(text, "\"warnings\":[\"etcd compaction is disabled "));
     assert_non_null(strstr(text, "\"etcd 10.0.0.2:2379 has used 70 % of its quota"));
     assert_non_null(strstr(text, "\"etcd 10.0.0.3:2379 has exceeded its quota and rejects writes"));
-    assert_non_null(strstr(
-        text,
-        "\"etcd 10.0.0.4:2379 is not responding (run `systemctl start etcd` on its host): tried twice, no answer\"]"));
+    assert_non_null(strstr(text, "\"etcd 10.0.0.4:2379 is not responding (run `sudo systemctl start etcd` on its "
+                                 "host): tried twice, no answer\"]"));
     assert_non_null(strstr(text, "\"failing\":\"tried twice, no answer\"}"));
     assert_non_null(strstr(render(info, as_text), "\nwarning: etcd 10.0.0.4:2379 is not responding"));
 }

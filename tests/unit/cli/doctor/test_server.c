@@ -303,9 +303,9 @@ static void each_node_is_listed_once(void **state)
 static void advice_says_how_to_apply_the_configuration(void **state)
 {
     static const char *const rows[][2] = {
-        {LISTENING "config_file:/opt/r.conf\r\n", "# File: /opt/r.conf\n# Then: systemctl reload rollcalld\n"},
-        {LISTENING "config_file:\r\n", "# Then: systemctl restart rollcalld\n"},
-        {LISTENING, "# Then: systemctl reload rollcalld\n"},
+        {LISTENING "config_file:/opt/r.conf\r\n", "# File: /opt/r.conf\n# Then: sudo systemctl reload rollcalld\n"},
+        {LISTENING "config_file:\r\n", "# Then: sudo systemctl restart rollcalld\n"},
+        {LISTENING, "# Then: sudo systemctl reload rollcalld\n"},
         {LISTENING "config_file:\r\ndev:1\r\n", "# Then: rollcalld --dev --config rollcalld.conf\n"},
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
