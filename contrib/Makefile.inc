@@ -56,11 +56,13 @@ before-install:
 		{ . $(srcdir)/contrib/upgrade_check.sh && check_upgrade "$(bindir)/rollcall" "$(sysconfdir)/rollcall"; }
 
 # These targets need root and a Debian mirror. The scripts list their variables.
-.PHONY: check-packages check-cluster check-resolver check-container check-arm64 check-oldest
+.PHONY: check-packages check-cluster check-resolver check-applications check-container check-arm64 check-oldest
 check-cluster:
 	$(srcdir)/tests/install/cluster
 check-resolver: check-twins
 	$(srcdir)/tests/install/resolver
+check-applications:
+	$(srcdir)/tests/install/applications
 check-packages:
 	$(srcdir)/tests/install/packages
 check-container:

@@ -65,6 +65,17 @@ power_off() {
     find "$cgroup/$1" -depth -type d -delete
 }
 
+# shut_down HOST...: lets the hosts stop their units in order. SIGRTMIN+4 asks systemd to power off.
+shut_down() {
+    for host; do
+        kill -s RTMIN+4 "$(head -n 1 "$cgroup/$host/init.scope/cgroup.procs")"
+    done
+    for host; do
+        eventually grep -q 'populated 0' "$cgroup/$host/cgroup.events"
+        power_off "$host"
+    done
+}
+
 # Disconnects a host, kills it and discards its disk.
 destroy() {
     ip link delete "to-$1"

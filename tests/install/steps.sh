@@ -19,7 +19,7 @@ prints() {
     printf '%s\n' "$output" | grep -q -- "$pattern"
 }
 eventually() {
-    deadline=$(($(date +%s) + 60))
+    deadline=$(($(date +%s) + ${patience_s:-60}))
     until "$@" >"$work/log" 2>&1; do
         [ "$(date +%s)" -lt "$deadline" ] || fail "timeout: $*"
         sleep 0.2

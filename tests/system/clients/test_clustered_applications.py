@@ -1,5 +1,5 @@
-"""Runs the recipes of docs/clustered-applications.md as printed, with the real programs on hosts that start 10 s apart,
-and then replaces a member's host. tests/system/interop puts the programs into PEERS/applications."""
+"""Runs the recipes that need no packaged unit as printed, with the real programs on hosts that start 10 s apart.
+tests/system/interop puts the programs into PEERS/applications. tests/install/applications runs the other recipes."""
 
 import contextlib
 import os
@@ -21,14 +21,8 @@ APART_S = 10
 PATIENCE_S = 240
 SERVER = f"{hosts.NETWORK}1"
 TOKEN = "0123456789abcdef0123456789abcdef"
-# These do what installing the packages would, but only in the host's own mount namespace.
+# This does what installing the packages would, but only in the host's own mount namespace.
 INSTALL_DEBIAN = "mount -t overlay none -o lowerdir=/usr:$APPLICATIONS/debian/usr /usr && mount -t tmpfs none /var/log"
-INSTALL_ZOOKEEPER = INSTALL_DEBIAN + """ && mkdir -p /etc/zookeeper /var/lib/zookeeper &&
-cp -RT $APPLICATIONS/debian/etc/zookeeper/conf_example /etc/zookeeper/conf"""
-INSTALL_RABBITMQ = """mkdir -p /etc/rabbitmq $APPLICATIONS/etc/rabbitmq &&
-mount --bind /etc/rabbitmq $APPLICATIONS/etc/rabbitmq &&
-mount -t tmpfs none $APPLICATIONS/var && mkdir -p $APPLICATIONS/var/{lib,log}/rabbitmq &&
-echo cookie | install -m 400 /dev/stdin ~/.erlang.cookie"""
 
 
 def blocks(heading):
@@ -109,38 +103,11 @@ def site(server, tmp_path):
             yield result
 
 
-def test_etcd(site):
-    start, replace = blocks("etcd")
-    first = site.start_members("etcd", start)
-    first.run("etcdctl --endpoints etcd.service.local:2379 put key value")
-    new = site.replace_third_host()
-    new.run(replace)
-    new.run(start)
-    site.wait_served("etcd")
-    new.run("ETCDCTL_ENDPOINTS=localhost:2379 etcdctl get key", "key value")
-    first.run("etcdctl member list | grep -c ', started,'", "3")
-
-
 def test_etcd_with_srv_records(site):
     example = "\n".join(text for text, _ in steps("docs/querying-services.md") if "etcd" in text)
     site.start_members("etcd", f"{{ {example}\n}} &")
     for member in site.members:
         member.run("etcdctl member list | grep -c ', started,'", "3")
-
-
-def test_zookeeper(site):
-    start, replace = blocks("ZooKeeper")
-    client = "timeout 30 /usr/share/zookeeper/bin/zkCli.sh -server"
-    site.install = INSTALL_ZOOKEEPER
-    first = site.start_members("zk", start)
-    eventually(first, f"{client} zk.service.local:2181 create /key value")
-    for member in site.members:
-        eventually(member, f"{client} localhost get /key", "... value ...")
-    new = site.replace_third_host()
-    new.run(replace)
-    new.run(start)
-    site.wait_served("zk")
-    eventually(new, f"{client} localhost get /key", "... value ...")
 
 
 def test_mongodb(site):
@@ -153,33 +120,6 @@ def test_mongodb(site):
     site.replace_third_host().run(start)
     site.wait_served("db")
     eventually(first, write_to_all)
-
-
-def wait_brokers(site, names):
-    running = "rabbitmqctl eval 'lists:sort(rabbit_nodes:list_running()).' | grep -o 'app[0-9]'"
-    for member in site.members:
-        eventually(member, running, names)
-
-
-def test_rabbitmq(site):
-    start, replace, _ = blocks("RabbitMQ")
-    site.install = INSTALL_RABBITMQ
-    first = site.start_members("mq", start)
-    wait_brokers(site, "app1 app2 app3")
-    new = site.replace_third_host()
-    wait_until(lambda: first.prints("sleep 5; rabbitmqctl eval 'nodes().' | grep -o 'app[0-9]'", "app2"),
-               deadline=PATIENCE_S, what="RabbitMQ has noticed the loss")
-    first.run(replace)
-    new.run(start)
-    site.wait_served("mq")
-    wait_brokers(site, "app1 app2 app4")
-
-
-def test_rabbitmq_without_reverse_names(site):
-    start, _, listed = blocks("RabbitMQ")
-    site.install = INSTALL_RABBITMQ + f" && for n in 2 3 4; do echo {hosts.NETWORK}$n other$n; done >>/etc/hosts"
-    site.start_members("mq", re.sub(r"(cluster_formation.*\n)+", listed, start))
-    wait_brokers(site, "app1 app2 app3")
 
 
 def test_postfix_keeps_mail_for_an_empty_name(site):
