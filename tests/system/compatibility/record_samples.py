@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
 from pathlib import Path
 
@@ -85,6 +86,11 @@ def fill(s, samples):
                                    "HOST_NAME", "app2", "HOST_ADDRESS", f"10.0.7.{3 - number}")
         client.execute_command("REGISTER", "ring", "10.0.7.3", 7946, "ID", "unready", "HOLDER", "run-2",
                                "CHECK", "agent:unready")
+        for number, name in enumerate(["open", "closed"], 1):
+            client.execute_command("REGISTER", "idle", f"10.0.8.{number}", 80, "ID", name, "HOLDER", "agent-3",
+                                   "CHECK", "agent:port initial=passing")
+        client.execute_command("REPORT", "idle", "closed", "CRITICAL", "nothing listens", "CHECK", "agent:port")
+        client.execute_command("HOSTINFO", "agent-3", "app3", "10.0.8.1", "2.1.0", "fresh")
     with s.redis(password=(samples / "shop.token").read_text().strip()) as client:
         client.execute_command("HOST", "@127.0.0.1", "DRAIN", "reboot", "MACHINE", 4711)
     rollcall("silence", "--note=planned", "api", "365d")
@@ -133,5 +139,6 @@ def test_agent(server, start_agent, samples, tmp_path):
     definition.write_text('{"service": {"name": "cache", "address": "127.0.0.2", "port": 6379}}\n')
     (samples / "agent").mkdir()
     s = server()
-    start_agent(s, env={"STATE_DIRECTORY": str(samples / "agent")})
-    wait_until(lambda: s.query_records(s.name("cache")))
+    with socket.create_server(("127.0.0.2", 6379)):
+        start_agent(s, env={"STATE_DIRECTORY": str(samples / "agent")})
+        wait_until(lambda: s.query_records(s.name("cache")) and list(samples.glob("agent/open-ports/*")))

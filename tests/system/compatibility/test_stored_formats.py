@@ -93,6 +93,15 @@ def assert_has_names(s, samples):
     assert s.query_records(s.name("app2", "node")) == ["10.0.7.2"]
 
 
+def assert_has_ports_and_hosts(s, samples):
+    """The checks of ports and the reports of hosts, which came with 2.1."""
+    if samples.name.startswith(("1.", "2.0.")):
+        return
+    assert s.query_records(s.name("all", "idle")) == ["10.0.8.1"]
+    hosts = json.loads(rollcall(s, samples, "hosts", "--json").stdout)
+    assert ("app3", "2.1.0") in [(host["name"], host["version"]) for host in hosts]
+
+
 def test_sqlite_store_and_resolver_cache(server, samples):
     (samples / "state/shared-settings").unlink()  # The settings must come from the store.
     s = start_with_state(server, samples)
@@ -101,6 +110,7 @@ def test_sqlite_store_and_resolver_cache(server, samples):
     assert_has_holders(s, samples)
     assert_has_grades(s, samples)
     assert_has_names(s, samples)
+    assert_has_ports_and_hosts(s, samples)
     assert s.query_records(s.name("db")) == ["203.0.113.7"]
     assert "store_damaged" not in s.log()
 
@@ -148,6 +158,7 @@ def test_etcd(cluster, samples):
     assert_has_holders(node, samples)
     assert_has_grades(node, samples)
     assert_has_names(node, samples)
+    assert_has_ports_and_hosts(node, samples)
     assert "planned" in rollcall(node, samples, "silence").stdout
 
 
