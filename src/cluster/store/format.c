@@ -44,9 +44,9 @@ static void refuse(struct cluster_store *s, uint64_t format)
     if (format != 0)
         snprintf(found, sizeof(found), "format version %" PRIu64, format);
     snprintf(reason, sizeof(reason),
-             "the data in etcd has %s, but this rollcalld supports only version %d; "
+             "the data in etcd %shas %s, but this rollcalld supports only version %d; "
              "use the rollcalld that wrote it, or another [etcd] prefix",
-             found, ETCD_FORMAT);
+             format > ETCD_FORMAT ? "is from a newer release: it " : "", found, ETCD_FORMAT);
     if (s->replica.format != FORMAT_REFUSED)
         context_log(s->ctx, LOG_LEVEL_ERROR, "unknown_etcd_format", "etcd", reason);
     s->replica.format = FORMAT_REFUSED;

@@ -268,7 +268,7 @@ def test_unknown_etcd_format_is_refused(cluster, tmp_path):
     before = c.etcd.ctl("get", "--prefix", "/rollcall/", "-w", "json")
     node = add_node(c, "a", tmp_path)
     launch_until(node, "level=error event=unknown_etcd_format")
-    reason = "the data in etcd has format version 2, but this rollcalld supports only version 1"
+    reason = "is from a newer release: it has format version 2, but this rollcalld supports only version 1"
     assert reason in node.log()
     assert reason in str(node.redis_unix().info("cluster")["etcd_failing"])
     assert rcode(node, "web") == SERVFAIL

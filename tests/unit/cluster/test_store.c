@@ -199,7 +199,7 @@ static void leader_key_without_lease_is_replaced(void **state)
 /* ── Formats ── */
 
 #define REFUSAL(found)                                                                                                 \
-    "the data in etcd has " found ", but this rollcalld supports only version 1; use the rollcalld that wrote it, or " \
+    "the data in etcd " found ", but this rollcalld supports only version 1; use the rollcalld that wrote it, or "     \
     "another [etcd] prefix"
 
 static size_t count_etcd_changes(void)
@@ -210,9 +210,9 @@ static size_t count_etcd_changes(void)
 static void unknown_format_is_refused_at_startup(void **state)
 {
     static const char *const cases[][2] = {
-        {"format 2\ncluster a-new-kind-of-id\n", REFUSAL("format version 2")},
-        {"cluster 1\noffset 128\n", REFUSAL("no format version")},
-        {"{}", REFUSAL("no format version")},
+        {"format 2\ncluster a-new-kind-of-id\n", REFUSAL("is from a newer release: it has format version 2")},
+        {"cluster 1\noffset 128\n", REFUSAL("has no format version")},
+        {"{}", REFUSAL("has no format version")},
     };
     put_directly("/t/instances/web/x", "a record in the other format");
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
@@ -247,7 +247,7 @@ static void running_node_stops_writing_while_the_format_is_unknown(void **state)
     assert_int_equal(host_set_kv(&a, "all/1", "x"), 0);
     cluster_fixture_run(&fixture, 60000);
     assert_trace(&a, "done web/x, paused, failed web/y");
-    assert_string_equal(host_status(&a).error, REFUSAL("format version 2"));
+    assert_string_equal(host_status(&a).error, REFUSAL("is from a newer release: it has format version 2"));
     assert_int_equal(count_etcd_changes(), n_changes + 2); /* The node key and the leader key have expired. */
 
     put_directly("/t/epoch", epoch);

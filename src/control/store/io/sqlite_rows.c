@@ -176,7 +176,8 @@ static int (*const readers[N_TABLES])(struct loader *l, struct store_record *rec
 
 /* ── loading ── */
 
-/* Passes the current row to the caller's function. An error names the row, so that the operator can remove it. */
+/* Passes the current row to the caller's function. The row is intact, so if it is invalid, it was most likely valid
+ * for the release that wrote it. */
 static int load_record(struct loader *l, struct err *e)
 {
     struct store_record rec = {0};
@@ -191,8 +192,8 @@ static int load_record(struct loader *l, struct err *e)
     const char *reason = cause.text;
     if (reason[0] == '\0') /* The caller's function has rejected the record. */
         reason = "duplicate entry, or invalid name or value";
-    return err_set(e, ERR_FORMAT, "%s: delete the %s \"%.126s\" and run rollcalld --repair: %s", l->from->path,
-                   sqlite_table_name(l->row->table), text_at(l->row, COLUMN_KEY), reason);
+    return err_set(e, ERR_FORMAT, "%s is probably from a newer release; run that release: %s \"%.126s\": %s",
+                   l->from->path, sqlite_table_name(l->row->table), text_at(l->row, COLUMN_KEY), reason);
 }
 
 static bool load_row(const struct sqlite_row *row, bool is_intact, void *arg)

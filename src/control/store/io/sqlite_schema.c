@@ -184,9 +184,10 @@ int sqlite_schema_create_unsynced(const char *path, uint64_t registry_id, sqlite
 static int unknown_version(const char *path, int version, const char *advice, struct err *e)
 {
     return err_set(e, ERR_FORMAT,
-                   "%s has schema version %d, but this rollcalld supports only version %d; "
+                   "%s %shas schema version %d, but this rollcalld supports only version %d; "
                    "use the rollcalld that wrote it, or %s",
-                   path, version, SQLITE_SCHEMA_VERSION, advice);
+                   path, version > SQLITE_SCHEMA_VERSION ? "is from a newer release: it " : "", version,
+                   SQLITE_SCHEMA_VERSION, advice);
 }
 
 int sqlite_schema_check_version(sqlite3 *db, const char *path, const char *advice, struct err *e)

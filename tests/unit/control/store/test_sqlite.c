@@ -402,9 +402,8 @@ static void test_invalid_rows_are_rejected(void **state)
     static const struct {
         const char *sql, *word;
     } rows[] = {
-        {"UPDATE instance SET address = '10.0.0'",
-         "\"web/a\" and run rollcalld --repair: invalid address \"10.0.0\": expected an IPv4 "
-         "address, an IPv6 address, both as v4,v6, or a host name"},
+        {"UPDATE instance SET address = '10.0.0'", "instance \"web/a\": invalid address \"10.0.0\": expected an IPv4 "
+                                                   "address, an IPv6 address, both as v4,v6, or a host name"},
         {"UPDATE instance SET address = '10.0.0.1', port = 70000", "port \"70000\""},
         {"UPDATE instance SET port = 80, weight = 70000", "WEIGHT"},
         {"UPDATE instance SET weight = 1, state = 'fine'", "unknown state \"fine\""},
@@ -436,7 +435,7 @@ static void test_load_callback_can_reject_record(void **state)
     make_good_file(f);
     open_store(f);
     assert_int_equal(store_sqlite.load(f->store, reject_record, NULL, &e), ERR_FORMAT);
-    assert_non_null(strstr(e.text, "\"web/a\" and run rollcalld --repair: duplicate entry"));
+    assert_non_null(strstr(e.text, "from a newer release; run that release: instance \"web/a\": duplicate entry"));
 }
 
 /* ── state after a restart ── */
