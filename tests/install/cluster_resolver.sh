@@ -210,17 +210,16 @@ part_upgrade() {
     done
 }
 
-# The new packages may have the same version as the old ones.
-upgrade_d() { on d sh -c "$apt install --reinstall /srv/rollcall-client_*.deb /srv/rollcall-server-core_*.deb"; }
+upgrade_d() { on d sh -c "$apt install /srv/rollcall-client_*.deb /srv/rollcall-server-core_*.deb"; }
 
 # Release 1.1 did not write the file name-servers.
 test_refused_upgrade() {
-    succeeds on d sh -ec 'rm /etc/rollcall/resolver/name-servers; sha256sum /usr/*bin/rollcall* >/srv/sums'
+    succeeds on d sh -ec 'mv /etc/rollcall/resolver/name-servers /srv; sha256sum /usr/*bin/rollcall* >/srv/sums'
     fails upgrade_d
     printed 'run: rollcall resolver enable'
     succeeds on d sha256sum --check /srv/sums
     fails prints . on d dpkg --audit
-    succeeds on d rollcall resolver enable
+    succeeds on d mv /srv/name-servers /etc/rollcall/resolver
 }
 
 # No lookup may fail while the packages are upgraded, or while the resolver is set up again.

@@ -193,11 +193,11 @@ def public_program(monkeypatch):
 
 @pytest.fixture
 def previous_release():
-    """The directory with the programs of 1.2.0. The value "none" of the variable deselects the tests that use it."""
+    """The directory with the programs of 2.0.0. The value "none" of the variable deselects the tests that use it."""
     directory = os.environ.get("ROLLCALL_TEST_OLD_RELEASE")
     if not directory:
         pytest.skip("ROLLCALL_TEST_OLD_RELEASE is not set; run make check-compatibility")
-    return os.path.abspath(os.path.join(directory, "1.2.0"))
+    return os.path.abspath(os.path.join(directory, "2.0.0"))
 
 
 @pytest.fixture

@@ -16,7 +16,6 @@ from checked_service import A, B, C, CheckedService, for_each
 from cli_process import CliProcess
 from listing import alerts, instance, listed, pairs
 from ports import free_port
-from rollcall_server import ServerError
 from waiting import TIMEOUT_S, lasts, wait_until
 
 pytestmark = pytest.mark.seconds(120)
@@ -31,14 +30,35 @@ def programs(previous_release):
 
 
 @pytest.fixture
-def mixed(cluster, programs):
+def empty_cluster(cluster):
+    return cluster(nodes=0)
+
+
+@pytest.fixture
+def mixed(empty_cluster, programs):
     """A cluster with one node of each release, which is named after it."""
-    c = cluster(nodes=0)
+    c = empty_cluster
     nodes = {release: c.add(release, programs=programs[release], registry=f"127.0.0.1:{free_port()}")
              for release in ("old", "new")}
     nodes["old"].wait_log("event=node_joined node=new")
     nodes["new"].wait_log("event=node_joined node=old")
     return nodes
+
+
+@pytest.fixture
+def forget_node_of_1_2(empty_cluster, mixed):
+    """Gives the mixed cluster a stopped node of 1.2, which the check before an upgrade may have missed. Returns a
+    function that removes it."""
+    def wait_for_level(level):
+        wait_until(lambda: all(feature_level(node) == level for node in mixed.values()))
+
+    def forget():
+        empty_cluster.etcd.ctl("del", "/rollcall/holders/ancient")
+        wait_for_level(3)
+
+    leave_key(empty_cluster, "ancient", level=2)
+    wait_for_level(2)
+    return forget
 
 
 @pytest.fixture
@@ -66,6 +86,11 @@ def feature_level(server):
     return pairs(server.call("HELLO")).get("feature_level")
 
 
+def leave_key(c, name, level=1, directory="holders"):
+    value = f"address 127.0.0.1:9\ntoken t\nincarnation 1\nfeature_level {level}\n"
+    c.etcd.ctl("put", f"/rollcall/{directory}/{name}", value)
+
+
 def wait_served(servers, service, *addresses):
     for s in servers:
         wait_until(lambda s=s: sorted(s.query_records(s.name("all", service), "A")) == sorted(addresses),
@@ -77,7 +102,7 @@ def assert_nothing_was_rejected(servers):
         assert "invalid_etcd_value" not in s.log() and "level=error" not in s.log()
 
 
-def test_reverse_names_of_hosts_wait_for_the_last_node(mixed, programs):
+def test_reverse_names_of_hosts_wait_for_the_last_node(mixed, forget_node_of_1_2):
     def reverse_names():
         return {s.dns.dig("-x", "10.0.0.1", "+short").strip() for s in mixed.values()}
 
@@ -87,8 +112,7 @@ def test_reverse_names_of_hosts_wait_for_the_last_node(mixed, programs):
     wait_served(mixed.values(), "web", "10.0.0.1", "10.0.0.2")
     assert reverse_names() == {"a.web.service.local."}
     assert_nothing_was_rejected(mixed.values())
-    mixed["old"].use_programs(programs["new"])
-    mixed["old"].restart()
+    forget_node_of_1_2()
     wait_until(lambda: reverse_names() == {"app.node.service.local."})
 
 
@@ -264,7 +288,7 @@ def test_nodes_are_upgraded_one_at_a_time(cluster, server, programs):
     a.use_programs(programs["new"])
     a.restart()
     c.wait_answer("web", [STEADY, CHANGING])
-    assert feature_level(a) == feature_level(b) == 2
+    assert feature_level(a) == feature_level(b) == 3
 
     b.use_programs(programs["new"])
     b.replace()
@@ -274,7 +298,8 @@ def test_nodes_are_upgraded_one_at_a_time(cluster, server, programs):
 
 
 @pytest.mark.parametrize("release", ["old", "new"])
-def test_stated_id_becomes_a_name_with_the_last_upgrade(mixed, start_agent, programs, tmp_path, release):
+def test_stated_id_becomes_a_name_without_the_last_node_of_1_2(mixed, forget_node_of_1_2, start_agent, tmp_path,
+                                                               release):
     nodes = list(mixed.values())
     (tmp_path / "services.d").mkdir(mode=0o755)
     (tmp_path / "services.d/db.json").write_text(
@@ -285,8 +310,7 @@ def test_stated_id_becomes_a_name_with_the_last_upgrade(mixed, start_agent, prog
     old, new = (sorted(s.query_records(s.name("db"), "SRV")) for s in nodes)
     assert old == new
     assert_nothing_was_rejected(nodes)
-    mixed["old"].use_programs(programs["new"])
-    mixed["old"].restart()
+    forget_node_of_1_2()
     wait_until(lambda: all(s.query_records(s.name("m1", "db"), "A") == [STEADY] for s in nodes))
 
 
@@ -330,7 +354,8 @@ def test_ports_are_checked_after_the_last_upgrade(mixed, start_agent, programs, 
     wait_served(nodes, "db", STEADY)
 
 
-def test_nodes_agree_on_503_and_429_before_and_after_the_last_upgrade(mixed, start_agent, programs, server, tmp_path):
+def test_nodes_agree_on_503_and_429_with_and_without_a_node_of_1_2(mixed, forget_node_of_1_2, start_agent, programs,
+                                                                   tmp_path):
     nodes = [mixed["old"], mixed["new"]]
 
     def n_critical(web):
@@ -355,7 +380,7 @@ def test_nodes_agree_on_503_and_429_before_and_after_the_last_upgrade(mixed, sta
         wait_until(lambda: n_critical(web) == [0, 0])
         return health[1:]
 
-    def after_the_upgrade(web):
+    def without_the_old_node(web):
         for endpoint in majority[web]:
             endpoint.status = 503
         web.soon_has(A)
@@ -366,17 +391,14 @@ def test_nodes_agree_on_503_and_429_before_and_after_the_last_upgrade(mixed, sta
         services = [stack.enter_context(CheckedService(f"{name}-from-{order[0].node}", order, start, tmp_path))
                     for name, start in {"server": None, **checkers}.items() for order in (nodes, nodes[::-1])]
         majority = for_each(services, beside_the_old_node)
-        mixed["old"].use_programs(programs["new"])
-        mixed["old"].restart()
-        own_level = feature_level(server())
-        wait_until(lambda: all(feature_level(node) == own_level for node in nodes))
-        for_each(services, after_the_upgrade)
+        forget_node_of_1_2()
+        for_each(services, without_the_old_node)
         assert not any("BADARG" in agent.log() for web in services for agent in web.agents)
         assert_nothing_was_rejected(nodes)
 
 
 def test_client_passes_over_an_old_node_that_is_starting(server, cluster, programs):
-    """Such a node reports the feature level 0."""
+    """Such a node reports the lowest feature level that it works beside."""
     s, address = server(), f"127.0.0.1:{free_port()}"
     starting = cluster(nodes=0).add("a", start=False, programs=programs["old"], registry=address,
                                     options={"etcd.endpoints": "127.0.0.1:1"})
@@ -388,41 +410,26 @@ def test_client_passes_over_an_old_node_that_is_starting(server, cluster, progra
         wait_served([s], "web", STEADY)
 
 
-def leave_key_of_1_1(c, name):
-    c.etcd.ctl("put", f"/rollcall/holders/{name}", "address 127.0.0.1:9\ntoken t\nincarnation 1\nfeature_level 1\n")
-
-
-def test_upgrade_is_refused_until_a_node_of_1_1_is_forgotten(cluster, programs):
-    c = cluster(nodes=0, options={"etcd.node_grace": "3s"})  # A removal takes effect when the node counts as down.
-    addresses = {name: f"127.0.0.1:{free_port()}" for name in ("dns", "registry", "http")}
-    leave_key_of_1_1(c, "ancient")
-    a = c.add("a", programs=programs["old"], **addresses)
-    a.call("REGISTER", "web", STEADY, 80)
-    a.use_programs(programs["new"])
-    with pytest.raises(ServerError, match="event=node_too_old node=ancient .*upgrade all nodes to 1.2 first"):
-        a.replace()
-    c.wait_answer("web", [STEADY])
-
+def test_node_does_not_join_a_running_node_of_1_1(cluster):
+    c = cluster(nodes=0)
+    c.etcd.ctl("put", "/rollcall/epoch", "format 1\n")
+    for directory in "holders", "nodes":
+        leave_key(c, "ancient", directory=directory)
     b = c.add("b", start=False)
     b.expected_status = 1
     b.launch()
-    assert b.process.wait(TIMEOUT_S) == 1 and b.log().count("event=node_too_old") == 1
+    assert b.process.wait(TIMEOUT_S) == 1 and b.log().count("event=node_too_old node=ancient") == 1
     assert [key for key in c.etcd.keys() if key.endswith("/b")] == []
-
-    wait_until(lambda: a.cli("forget", "ancient", check=False).returncode == 0)
-    a.wait_log("event=features_enabled")
-    a.replace()
-    c.wait_answer("web", [STEADY])
 
 
 def test_stopped_cluster_of_1_1_starts_and_a_late_old_node_locks_nobody_out(cluster):
     c = cluster(nodes=0)
     c.etcd.ctl("put", "/rollcall/epoch", "format 1\n")
     for name in "abc":
-        leave_key_of_1_1(c, name)
+        leave_key(c, name)
     a, b = c.add("a"), c.add("b")
     b.wait_log("event=features_limited node=c")
-    leave_key_of_1_1(c, "late")
+    leave_key(c, "late")
     a.restart()
     b.call("REGISTER", "web", STEADY, 80, "HOLDER", "h")
     c.wait_answer("web", [STEADY])
@@ -480,7 +487,7 @@ def test_old_node_presents_its_certificate(cluster, programs, tmp_path):
 
 
 @pytest.mark.parametrize("release", ["old", "new"])
-def test_run_registers_nothing_early_beside_the_previous_release(mixed, programs, release):
+def test_run_registers_nothing_early_beside_a_node_of_1_2(mixed, forget_node_of_1_2, programs, release):
     s, port = mixed[release], free_port()
 
     def run(service, port):
@@ -497,8 +504,8 @@ def test_run_registers_nothing_early_beside_the_previous_release(mixed, programs
 
 
 @pytest.mark.soak
-def test_run_reports_a_closed_port_to_the_previous_release(server, programs):
-    s, port = server(programs=programs["old"]), free_port()
+def test_run_reports_a_closed_port_beside_a_node_of_1_2(mixed, forget_node_of_1_2, programs):
+    s, port = mixed["old"], free_port()
     with CliProcess(s, "run", "--service", "web", "--address", STEADY, "--port", port, "--", "sleep", 600,
                     programs=programs["new"]):
         wait_until(lambda: alerts(s, "web") == ["crashed", "service_down"])

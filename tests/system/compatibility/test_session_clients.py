@@ -1,15 +1,9 @@
-"""Clients that use SESSION keep their instances while the nodes of 1.2.0 are upgraded."""
-
-import os
-import signal
+"""Clients that use SESSION keep their instances while the nodes are upgraded."""
 
 import pytest
 
-from cli_process import CliProcess
-from listing import instance
-from ports import free_port
 from resp_client import RespClient
-from waiting import stays, wait_until
+from waiting import wait_until
 
 pytestmark = pytest.mark.seconds(120)
 
@@ -39,19 +33,3 @@ def test_both_releases_store_the_same_registration(cluster, previous_release, op
             client.call(*register)
         assert c.etcd.ctl("get", "/rollcall/instances/web/a", "-w", "fields").endswith(stored)
         assert is_served(old, new)
-
-
-def test_permanent_instance_of_an_old_client_outlasts_the_upgrade_but_not_the_client(cluster, previous_release):
-    c = cluster(nodes=0)
-    node = c.add("a", programs=previous_release, registry=f"127.0.0.1:{free_port()}")
-    node.cli("config", "apply", "-", stdin="[registry]\nsession_grace = 1s\nlease_default = 3s\n")
-    other = c.add("b")
-    with CliProcess(node, "register", "--keep", "--session", "--ttl", 0, "--id", "a", "web", ADDRESS, 80) as cli:
-        wait_until(lambda: is_served(node, other))
-        node.use_programs(os.path.dirname(os.environ["ROLLCALLD"]))
-        node.restart()
-        wait_until(lambda: instance(other, "web", "a")["lease_ms"] == 3000, deadline=40, what="it registers again")
-        stays(lambda: is_served(node, other), 6)
-        assert "event=expired" not in node.log() + other.log()
-        cli.end(signal.SIGKILL)
-        wait_until(lambda: other.call("LIST") == [], what="the lease expires")

@@ -1,4 +1,4 @@
-"""The check that the packages and `make install` run before an upgrade, on a host with the programs of 1.2.0."""
+"""The check that the packages and `make install` run before an upgrade, on a host with the programs of 2.0.0."""
 
 import os
 import subprocess
@@ -8,7 +8,6 @@ import pytest
 
 from certificates import ClusterCredentials
 from listing import pairs
-from resp_client import RespClient
 from source_tree import source_path
 from waiting import TIMEOUT_S, wait_until
 
@@ -23,9 +22,9 @@ def installed(previous_release):
 
 @pytest.fixture
 def unsupported(installed, tmp_path):
-    """A directory with a server that calls itself 1.1.0."""
+    """A directory with a server that calls itself 1.2.0."""
     program = tmp_path / "rollcalld"
-    program.write_bytes((installed / "rollcalld").read_bytes().replace(b"1.2.0\0", b"1.1.0\0"))
+    program.write_bytes((installed / "rollcalld").read_bytes().replace(b"2.0.0\0", b"1.2.0\0"))
     program.chmod(0o755)
     return tmp_path
 
@@ -70,7 +69,7 @@ def test_an_older_resolver_stops_the_upgrade(tmp_path, release, files):
 
 def test_a_standalone_server_may_skip_a_release(server, installed, unsupported, tmp_path):
     s = server(programs=unsupported)
-    assert s.call("INFO")["rollcall_version"] == "1.1.0"
+    assert s.call("INFO")["rollcall_version"] == "1.2.0"
     assert not refusal(installed, tmp_path, address(s))
 
 
@@ -91,17 +90,12 @@ def test_an_older_node_stops_the_upgrade_of_every_node(cluster, installed, unsup
 
 
 def test_the_check_works_although_many_tokens_break_the_status(cluster, installed, unsupported, tmp_path):
-    tokens = tmp_path / "tokens"
-    tokens.write_text("".join(f"host-{k} secret-{k} write=web\n" for k in range(600)))
-    tokens.chmod(0o600)
-    options = {"access.tokens": tokens, "access.anonymous": "read=*"}
-    old = cluster(nodes=0).add("old", programs=unsupported, options=options)
-    with RespClient(old.unix_path) as c:
-        for k in range(600):
-            c.call("AUTH", f"secret-{k}")
-            c.call("REGISTER", "web", "10.0.0.1", k + 1)
-        assert "out of memory" in c.call("INFO")
-    assert f"still runs at {address(old)}." in refusal(installed, tmp_path, address(old))
+    """A server of 1.2 then reports only single sections."""
+    client = tmp_path / "rollcall"
+    client.write_text(f'#!/bin/sh\n[ "$*" != "status --json" ] && exec {installed}/rollcall "$@"\n')
+    client.chmod(0o755)
+    old = cluster(nodes=0).add("old", programs=unsupported)
+    assert f"still runs at {address(old)}." in refusal(tmp_path, tmp_path, address(old))
 
 
 def test_an_older_node_that_is_down_counts_until_it_is_forgotten(cluster, installed, tmp_path):
@@ -114,9 +108,9 @@ def test_an_older_node_that_is_down_counts_until_it_is_forgotten(cluster, instal
         return refusal(installed, tmp_path, address(node), settings)
 
     assert not check()
-    c.etcd.ctl("put", "/rollcall/holders/old", "address 127.0.0.1:9\ntoken secret\nincarnation 1\nfeature_level 1\n")
+    c.etcd.ctl("put", "/rollcall/holders/old", "address 127.0.0.1:9\ntoken secret\nincarnation 1\nfeature_level 2\n")
     text = wait_until(check)
-    assert "below feature level 2" in text and "rollcall forget NAME" in text
+    assert "below feature level 3" in text and "rollcall forget NAME" in text
 
     node.cli("--tls-ca", credentials.ca.pem, "--token-file", credentials.token, "forget", "old")
     node.wait_log("event=features_enabled")
@@ -132,5 +126,5 @@ def test_an_outage_of_etcd_permits_the_upgrade(cluster, installed, tmp_path):
     unloaded = c.add("b", start=False, programs=installed)
     unloaded.launch()
     unloaded.wait_log("event=joining")
-    assert pairs(unloaded.redis_unix().execute_command("HELLO"))["feature_level"] == 0
+    assert pairs(unloaded.redis_unix().execute_command("HELLO"))["feature_level"] == 2
     assert not refusal(installed, tmp_path, f"unix:{unloaded.unix_path}")

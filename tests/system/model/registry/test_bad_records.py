@@ -181,7 +181,7 @@ def test_own_drain_in_a_cluster(cluster, tmp_path):
 def test_previous_release_loads_the_own_drain(server, previous_release, tmp_path):
     tokens = Tokens(tmp_path)
     s = server(options={**SQLITE, **tokens.options})
-    tokens.cli(s, TOKENS[0], "drain", "--host", f"{TOKENS[0]}@localhost")  # 1.2 does not know the machine of --self.
+    tokens.cli(s, TOKENS[0], "drain", "--self")
     s.use_programs(previous_release)
     assert s.restart().is_running()
 
