@@ -16,10 +16,10 @@ import cluster_faults
 import drill_judge
 from drill_site import DrillSite
 from drill_steps import CLUSTER_FAULTS, FAULTS, ORDINARY, STANDALONE_FAULTS, UNEVENTFUL, standalone
-from drill_upgrade import UPGRADES, make_old_site, upgrade
+from drill_upgrade import UPGRADES, make_old_site
 
 STEPS = {**{step.__name__: step for step in (standalone, *ORDINARY, *FAULTS, *CLUSTER_FAULTS, *STANDALONE_FAULTS)},
-         **dict.fromkeys(UPGRADES, upgrade)}
+         **UPGRADES}
 STANDALONE_EVERY = 5  # Multiples of this are the seeds with a single server.
 ROUNDS = 3  # Each has one step of ordinary life and one fault.
 STEP_TIMEOUT_S = 300
@@ -44,7 +44,7 @@ def execute(site, plan):
             starts.append(time.monotonic())
             STEPS[name](site)
             site.settle()
-            if STEPS[name] in (*UNEVENTFUL, upgrade):
+            if STEPS[name] in (*UNEVENTFUL, *UPGRADES.values()):
                 site.record.uneventful.append((starts[-1], time.monotonic()))
         time.sleep(drill_judge.GROUP_WAIT_S)  # The last messages are still to come.
     except (AssertionError, OSError) as error:

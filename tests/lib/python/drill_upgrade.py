@@ -14,6 +14,15 @@ from waiting import wait_until
 
 # No deployment replaces these containers. Only one has the tag, so the judges notice if it leaves DNS.
 SHOP = Service("shop", 8008, "container", True, 3, "blue")
+LEGACY = Service("legacy", 8009, "agent", False, 2)  # No deployment moves these daemons either.
+
+
+def new_programs():
+    return os.path.dirname(os.environ["ROLLCALLD"])
+
+
+def old_programs():
+    return os.path.join(os.environ["ROLLCALL_TEST_OLD_RELEASE"], "2.0.0")
 
 
 def target(instance):
@@ -25,7 +34,7 @@ def weights_by_id(listing):
 
 
 class Decisions:
-    """What an operator has set up under the old release. Nothing repeats these commands, so a loss would show."""
+    """What an operator has set up under another release. Nothing repeats these commands, so a loss would show."""
 
     def __init__(self, site):
         self.site = site
@@ -74,25 +83,29 @@ class Decisions:
             self.site.admin("drain", "--off", *target(instance))
 
 
-def upgrade_server(site, node, programs):
+def release_of(programs):
+    return "the new release" if programs == new_programs() else "the old release"
+
+
+def install_on_server(site, node, programs):
     """Does what the package does: the new process takes over from the running one."""
-    site.note(f"{node.name} is upgraded")
+    site.note(f"{node.name} gets {release_of(programs)}")
     node.server.use_programs(programs)
     with node.host:
         node.server.replace()
 
 
-def upgrade_application_host(site, host, programs):
-    """The package restarts the agent. A running `rollcall run` stays old until its next deployment."""
-    site.note(f"{host.address} is upgraded")
+def install_on_host(site, host, programs):
+    """The package restarts the agent. A running `rollcall run` keeps its release until its next deployment."""
+    site.note(f"{host.address} gets {release_of(programs)}")
     host.use_programs(programs)
     restart_agent_of(site, host)
 
 
-def upgrade_resolver(site, programs):
+def install_resolver(site, programs):
     """The package restarts the local resolver. Its configuration and resolv.conf stay as they are. The drill has
     no socket units, so a handover keeps the sockets open in their place."""
-    site.note("the client's resolver is upgraded")
+    site.note(f"the client's resolver gets {release_of(programs)}")
     server = site.observer.resolver.server
     server.use_programs(programs)
     with site.client_host:
@@ -100,42 +113,72 @@ def upgrade_resolver(site, programs):
 
 
 def wait_for_stated_id(site, instance):
-    """The old agent has ignored the label rollcall.id, which must take effect without a restart of the container."""
     name = f"{instance.container.labels['rollcall.id']}.{instance.service.name}"
     with site.client_host:
         wait_until(lambda: all(asyncio.run(resolve(name, node))[2] == {instance.address} for node in site.nodes),
                    what=f"the name {name}")
 
 
-def upgrade(site):
-    """One host is upgraded too early, so that both releases of the agent meet both releases of the server. The client's
-    resolver follows the first server, so in a cluster it meets both too."""
-    programs = os.path.dirname(os.environ["ROLLCALLD"])
-    decisions = Decisions(site)
-    early, *others = site.rng.sample(site.applications, len(site.applications))
-    upgrade_application_host(site, early, programs)
+def wait_for_port_checks(site, hosts):
+    """The new agents on `hosts`, and only they, judge the daemons that have no check."""
+    def judged():
+        return {row["address"] for row in json.loads(site.admin("ls", LEGACY.name, "--json")) if row["checks"]}
+
+    wait_until(lambda: judged() == {i.address for i in site.select(service=LEGACY) if i.host in hosts},
+               what="the checks of ports")
+
+
+def install_on_servers(site, programs, decisions=None, own_host=None):
+    """The client's resolver and `own_host` stand for the resolver and the agent of the first server's host, which the
+    packages replace with the server. In a cluster, they therefore meet both releases."""
     nodes = site.rng.sample(site.nodes, len(site.nodes))
     for node in nodes:
-        upgrade_server(site, node, programs)
+        install_on_server(site, node, programs)
+        if node is nodes[0] and own_host:
+            install_on_host(site, own_host, programs)
         deploy(site)
         if node is nodes[0]:
-            upgrade_resolver(site, programs)
+            install_resolver(site, programs)
         site.settle()
-        decisions.verify()
+        if decisions:
+            decisions.verify()
+
+
+def upgrade(site, decisions=None):
+    """One host is upgraded too early, so that both releases of the agent meet both releases of the server."""
+    decisions = decisions or Decisions(site)
+    early, *others = site.rng.sample(site.applications, len(site.applications))
+    install_on_host(site, early, new_programs())
+    install_on_servers(site, new_programs(), decisions)
     for host in others:
-        upgrade_application_host(site, host, programs)
+        install_on_host(site, host, new_programs())
     site.client = os.environ["ROLLCALL"]
     for service in (s for s in SERVICES if s.client == "run"):
         redeploy(site, service)
     site.settle()
     decisions.verify()
     decisions.end_drains()
+    wait_for_port_checks(site, site.applications)
     for instance in site.select(service=SHOP):
         wait_for_stated_id(site, instance)
 
 
-# The name of each step, with its number of servers.
-UPGRADES = {"upgrade_standalone": 1, "upgrade_cluster": 3}
+def go_back(site):
+    """Upgrades the servers, takes them back with what they have stored since, and finally upgrades everything."""
+    own_host = site.rng.choice(site.select(service=LEGACY)).host
+    install_on_servers(site, new_programs(), own_host=own_host)
+    site.client = own_host.client
+    wait_for_port_checks(site, [own_host])
+    decisions = Decisions(site)
+
+    site.client = os.path.join(old_programs(), "rollcall")
+    install_on_servers(site, old_programs(), decisions, own_host)
+    wait_for_port_checks(site, [])
+    upgrade(site, decisions)
+
+
+UPGRADES = {"upgrade_standalone": upgrade, "upgrade_cluster": upgrade,
+            "go_back_standalone": go_back, "go_back_cluster": go_back}
 
 
 def add_client_container(site):
@@ -156,7 +199,7 @@ def add_client_container(site):
 
 
 def make_old_site(directory, rng, step):
-    programs = os.path.join(os.environ["ROLLCALL_TEST_OLD_RELEASE"], "1.2.0")
-    site = DrillSite(directory, rng, UPGRADES[step], programs, services=(*SERVICES, SHOP))
+    n_servers = 1 if step.endswith("standalone") else 3
+    site = DrillSite(directory, rng, n_servers, old_programs(), services=(*SERVICES, SHOP, LEGACY))
     add_client_container(site)
     return site
