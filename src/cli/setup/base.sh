@@ -78,16 +78,20 @@ note_change() {
 
 conclude() { [ -n "$is_dry_run" ] || say "$@"; }
 
+print_json_result() {
+    local changed=true
+    has_changed || changed=false
+    [ -z "$is_json" ] || echo "{\"changed\":$changed}"
+}
+
 # Ends a command that configuration management repeats. It looks for this sentence.
 report_changes() { # [CONCLUSION if there were any]
-    local changed=true
     if ! has_changed; then
-        changed=false
         say "Nothing has changed."
     elif [ $# -gt 0 ]; then
         conclude "$1"
     fi
-    [ -z "$is_json" ] || echo "{\"changed\":$changed}"
+    print_json_result
 }
 
 # Asks on the terminal, because standard input may carry an invitation.

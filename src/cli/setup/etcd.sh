@@ -77,6 +77,9 @@ check_etcd_version() {
 check_etcd_unused() {
     local problem="etcd on this host is in use for something else; choose another host, or use invite --node"
     [ ! -e "$units/$etcd_drop_in" ] || return 0
+    if [ -e "$etcd_environment" ] && member_responds "$address"; then
+        return # Our member is running, and has only lost that file.
+    fi
     if grep -qsE '^ *(export +)?ETCD_(NAME|DATA_DIR|LISTEN|INITIAL|CONFIG)' /etc/default/etcd; then
         fail "$problem (see /etc/default/etcd)"
     fi
@@ -106,6 +109,10 @@ ETCD_PEER_TRUSTED_CA_FILE=$state/ca.pem
 ETCD_PEER_CLIENT_CERT_AUTH=true
 ETCD_PEER_CERT_ALLOWED_CN=$member_common_name
 END
+    if [ ! -e "$units/$etcd_drop_in" ]; then
+        note_change
+        rm -f "$stamps/etcd" "$stamps"/unit-etcd.* # systemd may have loaded and started the unit without it.
+    fi
     put_unit $etcd_drop_in <<END
 $generated
 [Unit]

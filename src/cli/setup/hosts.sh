@@ -346,7 +346,7 @@ finish_joining() {
     ensure "write $client_config, and start the agent" start_agent
     [ ! -e "$own_instances" ] || step "hand this host's instances to the agent" hand_over_instances
     ensure "start the timer that follows changes of the servers" start_refresh_timer
-    [ -z "$with_resolver" ] || ensure "point the resolver at the cluster, and verify it" enable_resolver
+    [ -z "$with_resolver" ] || ensure_resolver "the cluster"
 }
 
 # Fails unless a server accepts the token, or clearly rejects the invitation. A certificate that is only out of its
@@ -486,7 +486,7 @@ command_refresh() {
         put "$idle_refresh" 600 <<<"$EPOCHSECONDS $sum"
     fi
     [ "${servers[*]}" = "$before" ] || say "The servers are now ${servers[*]}."
-    [ -z "$with_resolver" ] || step "point the resolver at the cluster, and verify it" enable_resolver
+    [ -z "$with_resolver" ] || ensure_resolver "the cluster"
 }
 
 # ── renew ──
@@ -733,7 +733,7 @@ remove_node() {
 
 # The agent stops first, so that it can still deregister its instances.
 stop_services() {
-    ! is_resolver_enabled || step "restore the resolver" undo_resolver
+    ! is_resolver_enabled || step "restore the resolver" disable_resolver
     step "stop the agent and the timer, and remove $client_config" remove_clients
     ! runs_node || step "run rollcalld as a standalone server again" remove_node
 }
@@ -784,6 +784,7 @@ current_other_servers() (
 
 leave_cluster() {
     local advice='' heirs='' clients unit
+    check_resolver_can_stop
     clients=$(cat "$enabled_clients" 2>/dev/null) || :
     if [ -e "$ca_key" ] || [ -e "$next_ca_key" ]; then
         heirs=$(current_other_servers)

@@ -110,14 +110,27 @@ switch_to_node() {
     start_node
 }
 
+has_certificates() { [ -e "$state/ca.pem" ] && [ -e "$state/member.pem" ] && [ -e "$state/node.pem" ]; }
+
+# The operator may keep the key elsewhere. Another CA would cut this host off from its cluster.
+check_ca_is_kept() {
+    if ! has_certificates && { [ -e "$state/ca.pem" ] || [ -e "$state/node.pem" ]; }; then
+        [ -e "$ca_key" ] || fail "a certificate is missing in $state; put your copy of the CA key at $ca_key"
+        [ ! -e "$state/ca.pem" ] || need_ca_key
+    fi
+}
+
 create_credentials() {
     is_active rollcall-agent || choose_routable_only # init keeps what the standalone server has.
     note_enabled_clients
     save_identity
-    [ -e "$ca_key" ] || create_ca "$ca_key"
-    [ ! -e "$state/node.pem" ] || return 0
-    openssl x509 -in "$ca_key" >"$bundle/ca.pem"
-    issue_certificates server "$name" "$address"
+    # Installing the present files again repairs their modes.
+    find "$state" -maxdepth 1 -type f \( -name '*.pem' -o -name '*.token' \) -exec cp -t "$bundle" {} +
+    if ! has_certificates; then
+        [ -e "$ca_key" ] || create_ca "$ca_key"
+        [ -e "$state/ca.pem" ] || openssl x509 -in "$ca_key" >"$bundle/ca.pem"
+        issue_certificates server "$name" "$address"
+    fi
     install_credentials
 }
 
@@ -167,6 +180,7 @@ command_init() {
         choose_identity
     fi
     check_own_address "$address"
+    check_ca_is_kept
     check_etcd_version
     check_etcd_unused
     check_settings
@@ -180,7 +194,7 @@ command_init() {
         confirm "rollcalld is not running, so the cluster will start without its registrations."
     fi
     ensure "mark this host as the first server, $name=$address" put "$founder" 644 <<<"$name"
-    ensure "create the CA and this host's certificates in $state" create_credentials
+    ensure "set up the CA and this host's certificates in $state" create_credentials
     ensure "start etcd" found_etcd
     if [ ! -e "$node_config" ]; then
         step "create this host's tokens, and copy the registrations and settings to etcd" copy_to_etcd

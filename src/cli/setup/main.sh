@@ -34,6 +34,7 @@ options:
       --verify NAME             with --resolver: a name that must still resolve; repeatable
       --purge                   remove: also delete the permanent instances, overrides and silences of the host
       --force                   remove, leave, ca: skip the checks that depend on other hosts
+                                leave: also edit a resolv.conf that another program manages
                                 join: accept an invitation that is older than what this host has
   -s, --server ADDRESS          init, join: the address of the standalone server on this host
       --token-file FILE         init, join: an admin token of that server
@@ -60,6 +61,7 @@ resolver: let this host's programs resolve service names. Run it as root.
 options:
   -n, --dry-run                 print the steps without changing anything
       --json                    enable: print whether anything has changed
+      --force                   disable: edit resolv.conf even if another program manages it
       --verify NAME             enable: a name that must still resolve; repeatable
   -s, --server ADDRESS          enable, outside a cluster: the servers (default: those of client.conf)
       --token-file FILE         enable, outside a cluster: a token for them
@@ -82,7 +84,7 @@ if [ "$subject" = resolver ]; then
     with_resolver=yes
     declare -A options_of=(
         [enable]='--json --verify --server --token-file'
-        [disable]='--server --token-file'
+        [disable]='--force --server --token-file'
         [check]=' '
         [upgrade]=' '
     )

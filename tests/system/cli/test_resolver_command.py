@@ -18,7 +18,7 @@ from waiting import wait_until
 pytestmark = pytest.mark.third_party
 
 LOCAL_SERVERS = ["127.0.0.80", "169.254.80.53"]
-OWN_LINES = f"# Ask before editing.\nsearch corp.example\nnameserver\t{ROUTER}  \n\noptions ndots:1\n"
+OWN_LINES = f"# eth0 is unmanaged.\nsearch corp.example\nnameserver\t{ROUTER}  \n\noptions ndots:1\n"
 
 MASQUERADE = """add table ip nat
 add chain ip nat postrouting { type nat hook postrouting priority 100; }
@@ -111,6 +111,10 @@ def test_a_repeated_enable_says_whether_it_changes_anything(site, host):
         host.run(damage)
         assert changes()
     assert not changes()
+    host.run(f"ip rule add to {SERVER} dport 53 blackhole")
+    assert "stays enabled" in host.refusal(ENABLE)
+    host.run(f"ip rule del to {SERVER} dport 53 blackhole")
+    site.wait_for_services()
     assert_all_resolve(site)
 
 
@@ -126,17 +130,28 @@ def test_a_managed_file_needs_our_lines_and_is_never_edited(site, host, marker):
         return lambda: host.path(path).read_text() == f"{marker}\n{lines}\n"
 
     is_intact = manage(f"nameserver {ROUTER}")
-    done = host.attempt(ENABLE)
+    dry_run, done = host.attempt(f"{ENABLE} --dry-run"), host.attempt(f"{ENABLE} --json")
     lines = done.stderr.split("\n\n")[1]
+    assert dry_run.returncode == 1 and lines in dry_run.stderr and json.loads(done.stdout)["changed"]
     assert done.returncode == 1 and is_intact() and lines.endswith(f"#rollcall: nameserver {ROUTER}")
     manage(f"{lines}\nnameserver {ROUTER}")
     host.refusal(ENABLE)
 
     is_intact = manage(lines)
     assert_all_resolve(site)
-    assert "still lists the local resolver" in host.attempt(DISABLE).stderr
-    host.run(f"systemctl stop 'rollcall-*'; {ENABLE} --verify wiki.corp.example")  # as on a new host
+    before = site.settings()
+    for options in "--dry-run", "":
+        assert f"\nnameserver {ROUTER}\n" in host.refusal(f"{DISABLE} {options}")
+    assert site.settings() == before
+
+    is_intact = manage(f"nameserver {ROUTER}")
+    host.run(f"{DISABLE}; systemctl stop 'rollcall-*'")
+    assert is_intact()
+
+    is_intact = manage(lines)  # as on a new host
+    assert "stays enabled" in host.refusal(f"{ENABLE} --verify missing.corp.example")
     assert_all_resolve(site)
+    host.run(f"{ENABLE} --verify wiki.corp.example")
     assert is_intact() and site.complaints() == ""
 
 
@@ -144,9 +159,12 @@ def test_a_managed_file_needs_our_lines_and_is_never_edited(site, host, marker):
 def test_a_template_can_take_over_the_file_of_an_enabled_host(site, host):
     host.run(f"{ENABLE}; sed -i '1i # Ansible managed' {RESOLV_CONF}")
     managed = host.path(RESOLV_CONF).read_text()
-    for command in ENABLE, DISABLE:
-        host.run(command)
-        assert host.path(RESOLV_CONF).read_text() == managed
+    host.refusal(DISABLE)
+    host.run(ENABLE)
+    assert host.path(RESOLV_CONF).read_text() == managed
+
+    host.run(f"DPKG_MAINTSCRIPT_NAME=prerm {DISABLE}")
+    assert host.path(RESOLV_CONF).read_text() == "# Ansible managed\n" + OWN_LINES
 
 
 @pytest.mark.soak

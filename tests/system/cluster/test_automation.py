@@ -12,7 +12,7 @@ import yaml
 
 import tools
 from fake_systemd_host import FAKES, PROGRAMS, FakeSystemdHost, create_servers
-from resolver_site import RESOLV_CONF, ROUTER, WEB, ResolverSite
+from resolver_site import RESOLV_CONF, ROUTER, SERVER, WEB, ResolverSite
 from source_tree import source_path
 from waiting import wait_until
 
@@ -55,7 +55,14 @@ def key_of(host):
 def test_repeated_commands_say_whether_they_change_anything(boot):
     a, b, app = boot("a", "b", "app")
     assert_changes(a, "init")
+    a.run(f"cd {a.state}; chmod 644 ca-key.pem *.token")
+    assert_changes(a, "init")
+    assert a.run(f"cd {a.state}; stat -c %a ca-key.pem *.token").stdout.split() == ["600"] * 3
+    a.run(f"mv {a.state}/ca-key.pem /run")
     assert_changes_nothing(a, "init")
+    a.run(f"rm {a.state}/node.pem")
+    assert "copy of the CA key" in a.refusal("rollcall cluster init")
+    a.run(f"cd {a.state}; mv /run/ca-key.pem .; cp ca.pem /run; rollcall cluster init; cmp ca.pem /run/ca.pem")
 
     invite = f"rollcall cluster invite --server b={b.address}"
     assert_changes(b, "join", a.run(invite).stdout)
@@ -96,6 +103,17 @@ def test_an_invitation_replaces_certificates_that_are_worse_than_its_own(boot):
 
     a.run("systemctl stop etcd")
     assert_changes(a, "init")
+
+
+@pytest.mark.soak
+def test_join_restores_the_drop_in_of_etcd(boot):
+    a, b = boot("a", "b")
+    create_servers(a, b)
+    invitation = a.run(f"rollcall cluster invite --server b={b.address}").stdout
+    b.run("rm /etc/systemd/system/etcd.service.d/rollcall.conf")
+    assert_changes(b, "join", invitation)
+    assert_changes_nothing(b, "join", invitation)
+    a.wait_for_servers("a", "b")
 
 
 @pytest.mark.soak
@@ -207,12 +225,22 @@ def test_a_host_with_a_managed_resolv_conf_joins(joining_site):
     site, host = joining_site, joining_site.host
     join = "rollcall cluster join --resolver /root/web.invitation"
     site.write(RESOLV_CONF, f"# Ansible managed\nnameserver {ROUTER}\n")
-    done = host.attempt(join)
-    assert done.returncode == 1
+    dry_run, done = host.attempt(f"{join} --dry-run"), host.attempt(f"{join} --json")
+    assert dry_run.returncode == done.returncode == 1 and json.loads(done.stdout)["changed"]
+    assert done.stderr.split("\n\n")[1] in dry_run.stderr
     host.run("rollcall ls web; systemctl is-active rollcall-agent")
     site.write(RESOLV_CONF, "# Ansible managed\n" + done.stderr.split("\n\n")[1] + "\n")
     assert site.resolves(WEB, "10.99.0.80") and site.resolves("wiki.corp.example", "10.99.0.1")
+    assert "would lose DNS" in host.refusal("rollcall cluster leave")
     assert host.attempt(join).stderr == UNCHANGED
+
+    host.run(f"""ip rule add to {SERVER} dport 53 blackhole
+        {join} --max-wait 10m 2>/run/progress &
+        until grep -s 'waiting.*DNS port' /run/progress; do kill -0 $!; sleep 0.1; done
+        ip rule del to {SERVER} dport 53 blackhole
+        wait $!""")
+    host.run("rollcall cluster leave --force")
+    assert host.path(RESOLV_CONF).read_text() == f"# Ansible managed\nnameserver {ROUTER}\n"
 
 
 @pytest.mark.soak
