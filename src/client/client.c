@@ -11,8 +11,6 @@
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
-#include <arpa/inet.h>
-#include <linux/in6.h> /* after netinet/in.h */
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -34,6 +32,7 @@
 #include "client/hello.h"
 #include "client/own_server.h"
 #include "model/spec/spec.h"
+#include "platform/net/socket_address.h"
 #include "platform/net/tls.h"
 
 #define PASSWORD_MAX   1024
@@ -154,10 +153,8 @@ static int attempt_connect(struct attempt *a, const struct sockaddr *address, so
     *a->socket = (struct pollfd){.fd = fd, .events = POLLOUT};
     if (fd < 0)
         return attempt_fail(a, errno, e);
-    /* The source address is registered, and identifies the host's drain. A temporary one lasts only days (RFC 8981). */
-    const int stable = IPV6_PREFER_SRC_PUBLIC; /* RFC 5014 */
-    if (address->sa_family == AF_INET6)
-        (void)setsockopt(fd, IPPROTO_IPV6, IPV6_ADDR_PREFERENCES, &stable, sizeof(stable));
+    if (address->sa_family == AF_INET6) /* The source address is registered, and identifies the host's drain. */
+        socket_prefer_stable_source(fd);
     if (connect(fd, address, len) == 0 || errno == EINPROGRESS || errno == EINTR)
         return ERR_MORE;
     return attempt_fail(a, errno, e);
@@ -711,17 +708,13 @@ int client_receive_frame(struct client *c, struct reply *out, struct err *e)
 static void address_of(const struct client *c, int (*get)(int fd, struct sockaddr *to, socklen_t *len),
                        char out[CLIENT_ADDRESS_MAX])
 {
-    struct sockaddr_storage a;
+    union socket_address a;
     socklen_t len = sizeof(a);
     strcpy(out, "127.0.0.1");
-    if (c->fd < 0)
+    if (c->fd < 0 || get(c->fd, &a.any, &len) != 0 || a.any.sa_family == AF_UNIX)
         return;
-    if (get(c->fd, (struct sockaddr *)&a, &len) != 0)
-        return;
-    if (a.ss_family == AF_INET)
-        inet_ntop(AF_INET, &((const struct sockaddr_in *)(const void *)&a)->sin_addr, out, CLIENT_ADDRESS_MAX);
-    if (a.ss_family == AF_INET6)
-        inet_ntop(AF_INET6, &((const struct sockaddr_in6 *)(const void *)&a)->sin6_addr, out, CLIENT_ADDRESS_MAX);
+    const struct ip_endpoint at = socket_address_endpoint(&a);
+    ip_endpoint_address(&at, out);
 }
 
 void client_local_address(const struct client *c, char out[CLIENT_ADDRESS_MAX])

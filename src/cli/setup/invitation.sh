@@ -122,10 +122,10 @@ is_in_force() {
 
 # Succeeds if the installed certificate does what the invitation's would, for at least half as long.
 is_as_good_as_invited() { # FILE
-    local own=$state/$1 invited=$bundle/$1
-    openssl verify -CAfile "$bundle/ca.pem" -verify_ip "$address" "$own" &>/dev/null &&
-        [ "$(openssl x509 -in "$own" -noout -issuer)" = "$(openssl x509 -in "$invited" -noout -issuer)" ] &&
-        [ $((2 * ($(expiry_of "$own") - EPOCHSECONDS))) -ge $(($(expiry_of "$invited") - EPOCHSECONDS)) ]
+    local present=$state/$1 offered=$bundle/$1
+    openssl verify -CAfile "$bundle/ca.pem" -verify_ip "$address" "$present" &>/dev/null &&
+        [ "$(openssl x509 -in "$present" -noout -issuer)" = "$(openssl x509 -in "$offered" -noout -issuer)" ] &&
+        [ $((2 * ($(expiry_of "$present") - EPOCHSECONDS))) -ge $(($(expiry_of "$offered") - EPOCHSECONDS)) ]
 }
 
 # Each invitation has new keys, but a host that has joined needs none. Only a renewal always replaces them.

@@ -10,6 +10,10 @@
 
 #include "model/spec/endpoint.h"
 
+#ifndef IPV6_PREFER_SRC_PUBLIC
+#define IPV6_PREFER_SRC_PUBLIC 0x0002 /* glibc lacks this constant of RFC 5014. */
+#endif
+
 union socket_address {
     struct sockaddr_in6 v6; /* The largest member comes first, so that an initializer clears all bytes. */
     struct sockaddr_in v4;
@@ -58,6 +62,13 @@ static inline bool socket_address_source(union socket_address to, struct ip_endp
         out->port = ntohs(to.v4.sin_port);
     }
     return has_route;
+}
+
+/* Makes an IPv6 socket avoid temporary source addresses, which last only days (RFC 8981). Call it before connect. */
+static inline void socket_prefer_stable_source(int fd)
+{
+    const int preference = IPV6_PREFER_SRC_PUBLIC;
+    (void)setsockopt(fd, IPPROTO_IPV6, IPV6_ADDR_PREFERENCES, &preference, sizeof(preference));
 }
 
 /* Returns true if this host has the address. A successful bind does not show that, because ip_nonlocal_bind allows any
