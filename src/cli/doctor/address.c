@@ -31,7 +31,7 @@ static void check_temporary(struct doctor *d)
         client_local_address(&c, stable);
         buf_printf(&d->advice,
                    "The agent and `rollcall run` move to %s when it expires. To move them now, stop them\n"
-                   "all, the agent with `systemctl stop rollcall-agent`, and then start them.\n" SIDE_EFFECT "\n",
+                   "all, the agent with `sudo systemctl stop rollcall-agent`, and start them.\n" SIDE_EFFECT "\n",
                    stable);
         doctor_report(d, DOCTOR_WARNING, "this host has instances at its temporary address %s", use.address);
     }
