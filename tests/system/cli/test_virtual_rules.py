@@ -534,7 +534,7 @@ def test_doctor_says_that_firewalld_admits_containers_and_its_remedy_works(site,
     status, message = findings(site, "--root", root)[-1]
     assert status == "warning" and "firewalld" in message
     advice = site.rollcall("doctor", "--root", root).replace("INTERFACE", "br0").replace("VIRTUAL-ADDRESS", WEB)
-    site.rules.nft("\n".join(re.findall(r"^ *nft (.*)", advice.replace("'", ""), re.MULTILINE)))
+    site.rules.nft("\n".join(re.findall(r"^ *sudo nft (.*)", advice.replace("'", ""), re.MULTILINE)))
     with pytest.raises(TimeoutError):
         site.connect(host=container, timeout=0.5)
     assert site.request() == backend
