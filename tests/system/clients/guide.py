@@ -51,6 +51,7 @@ def normalize(output):
     """Removes what differs between runs: white space, times of day, and the age of a state."""
     output = re.sub(r"\d{4}-\d\d-\d\d[ T][\d:.]+", "TIME", output)
     output = re.sub(r"\bfor (\d+[hms])+", "for AGE", output)
+    output = re.sub(r"\b(\d+[hms])+ ago", "AGE ago", output)
     return " ".join(output.split())
 
 
