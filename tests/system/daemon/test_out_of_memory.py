@@ -114,13 +114,16 @@ def flood(stack, address, count, requests, wrap=None):
     """Opens `count` connections from 250 addresses. They take turns to send one of `requests`, and never read."""
     for n in range(count):
         sock = stack.enter_context(socket.socket())
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+        if wrap is None:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
         sock.bind((f"127.1.{n % 250}.1", 0))
         sock.settimeout(TIMEOUT_S)
         sock.connect(split_address(address))
         with contextlib.suppress(OSError):  # The server may have closed it for another.
             if wrap is not None:
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 sock = stack.enter_context(wrap(sock))
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)  # Any earlier, it delays the handshake.
             sock.setblocking(False)
             sock.send(requests[n % len(requests)])
 
@@ -198,7 +201,9 @@ def test_floods_with_tls_fit_the_stated_limit(server, tmp_path):
     with contextlib.ExitStack() as stack:
         s = start_limited(server, stack, 6 * GB, tls_options(*ca.issue(tmp_path / "server"), ca.pem) |
                           {"server.workers": 2, "registry.tls_mode": "prefer"})
-        flood(stack, s.ready["registry"][0], min(spare_files, 30000), REGISTRY_REQUESTS[1:], ca.wrap)
+        # Filling the kernel's buffers with listings costs the server far more time.
+        mostly_incomplete = REGISTRY_REQUESTS[1:] + REGISTRY_REQUESTS[1:2] * 8
+        flood(stack, s.ready["registry"][0], min(spare_files, 30000), mostly_incomplete, ca.wrap)
         flood(stack, s.ready["registry"][0], 5000, [HUGE_CLIENT_HELLO])
         flood(stack, s.ready["https"][0], 2500, HTTP_REQUESTS, ca.wrap)
         flood(stack, s.ready["dns"][0], 2500, large_dns_requests(s))
