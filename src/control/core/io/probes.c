@@ -1,7 +1,6 @@
 /* Connects the core to the prober, keeps the prober's guard current, and logs probes that are delayed. */
 #include "control/core/io/probes.h"
 
-#include <arpa/inet.h>
 #include <string.h>
 
 #include "base/log.h"
@@ -213,7 +212,6 @@ static bool is_host_local(const struct hostnet *h, const struct hostnet_ip *ip)
 static bool is_misdirected(const struct probes *p, const struct probe_job *job)
 {
     char address[ADDRESS_TEXT_MAX];
-    uint8_t bytes[sizeof(struct in6_addr)];
     const char *host = NULL;
     if (spec_has_keeper(job->spec))
         host = spec_keeper_host(job->spec);
@@ -228,10 +226,9 @@ static bool is_misdirected(const struct probes *p, const struct probe_job *job)
     const char *target = spec_target(job->spec, job->resolved, address);
     if (strcmp(host, nodes_own_host(p->deps.nodes)) == 0 || strcmp(host, target) == 0 || host_is_loopback(host))
         return false;
-    bool is_v6 = strchr(target, ':') != NULL;
-    if (inet_pton(is_v6 ? AF_INET6 : AF_INET, target, bytes) != 1)
+    const struct hostnet_ip ip = hostnet_ip_parse(target);
+    if (ip.len == 0)
         return host_is_loopback(target);
-    const struct hostnet_ip ip = hostnet_ip(is_v6, bytes);
     return is_host_local(p->deps.hostnet, &ip);
 }
 
