@@ -2,6 +2,8 @@
  * name the address that a new host would get. */
 #include "cli/doctor/doctor.h"
 
+#include <string.h>
+
 #include "client/own_address.h"
 
 #define SIDE_EFFECT "The IDs of the instances then change, and their drains end."
@@ -43,6 +45,7 @@ void doctor_address(struct doctor *d)
     if (d->info.len == 0)
         return;
     check_servers_host(d);
-    if (!d->is_server_local)
+    bool uses_ipv6 = strchr(d->server, ':') != NULL;
+    if (uses_ipv6 && !d->is_server_local)
         check_temporary(d);
 }
