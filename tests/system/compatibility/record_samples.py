@@ -48,8 +48,10 @@ def host(tmp_path):
     host.close()
 
 
-def fill(s, samples):
-    """Stores every kind of record."""
+def fill(servers, samples):
+    """Stores every kind of record through the first server."""
+    s = servers[0]
+
     def rollcall(*args, **kw):
         s.cli("--token-file", samples / "admin.token", *args, **kw)
 
@@ -97,7 +99,7 @@ def fill(s, samples):
     rollcall("register", "mail", "10.0.3.1", 25, "--id=failed", "--ttl=0", "--check=ttl 1h")
     rollcall("report", "mail", "failed", "passing")
     rollcall("report", "mail", "failed", "critical", "queue is stuck")
-    s.wait_log("event=notify_failed")
+    wait_until(lambda: any("event=notify_failed" in sender.log() for sender in servers))
     return rollcall
 
 
@@ -105,7 +107,7 @@ def test_standalone(server, samples, host, tmp_path):
     with Upstream(host="10.77.0.53", port=53):
         (tmp_path / "resolv.conf").write_text("nameserver 10.77.0.53\n")
         s = server(dev=False, config="", dns="127.0.0.1:53", through=host.wrapper)
-        rollcall = fill(s, samples)
+        rollcall = fill([s], samples)
         rollcall("backup", samples / "backup.json")
         rollcall("export", "--format=nftables", "--output", samples / "rules.nft")
         wait_until(lambda: s.query_records(s.name("db")))
@@ -124,7 +126,7 @@ def test_cluster(cluster, samples, monkeypatch):
     c = cluster(nodes=0)
     node = c.add("a", dev=False, config="", registry="127.0.0.1:5380",
                  options={"etcd.address": "127.0.0.1:5380", "forward.upstreams": "127.0.0.1:9"})
-    fill(node, samples)
+    fill([node], samples)
     node.stop()
     pairs = json.loads(c.etcd.ctl("get", "--prefix", "/rollcall/", "--write-out=json"))["kvs"]
     values = {base64.b64decode(p["key"]).decode(): base64.b64decode(p.get("value", "")).decode() for p in pairs}

@@ -53,7 +53,7 @@ def assert_nothing_was_rejected(servers):
 
 def test_every_kind_of_record_survives_the_way_back_and_a_second_upgrade(start_servers, previous_release, tmp_path):
     servers = start_servers()
-    fill(servers[0], tmp_path)
+    fill(servers, tmp_path)
 
     def contents(s):
         def read(*words):
