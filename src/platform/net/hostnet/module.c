@@ -94,7 +94,11 @@ static void load_kept_address(struct hostnet_monitor *m)
     if (must_keep)
         hostnet_ip_text(&earlier, text);
     /* Without the file, every later start would look like an upgrade. */
-    if (file_replace(path, text, strlen(text), 0640, FILE_SYNC) == 0 && must_keep)
+    if (file_replace(path, text, strlen(text), 0640, FILE_SYNC) != 0)
+        log_event(LOG_LEVEL_WARN, "address_not_saved", "file", path, "reason", strerror(errno), "impact",
+                  "the default address may change now or at the next start, which ends drains", "remedy",
+                  "set [registry] services_address", NULL);
+    else if (must_keep)
         m->kept = earlier;
 }
 

@@ -307,6 +307,27 @@ def test_an_upgraded_server_keeps_the_public_address_until_told_otherwise(host, 
     assert address_findings(s) == []
 
 
+def test_a_server_that_cannot_note_its_address_says_so(host, start):
+    host.ip(*DHCP)
+    s = start()
+    assert "address_not_saved" not in s.log()
+    os.remove(s.path("kept-address"))
+    os.mkdir(s.path("kept-address"))
+    s.restart()
+    s.wait_log("event=address_not_saved")
+    assert addresses(s, "db") == [LAN]
+
+
+@pytest.mark.ipv6
+def test_doctor_advises_allowing_the_whole_ipv6_network(host, start):
+    """Queries may come from any temporary address in it."""
+    host.ip("address add 2001:db8:0:1::5/64 dev eth0 nodad")
+    s = start(dns="[2001:db8:0:1::5]:53", options={"dns.allow": "192.0.2.0/24"})
+    findings = json.loads(s.cli("doctor", "--json", "--dns", "2001:db8:0:1::5", check=False).stdout)
+    [refusal] = [f for f in findings if "refuses queries" in f["message"]]
+    assert refusal["lines"].endswith("[dns]\nallow = 2001:db8:0:1::/64\n")
+
+
 @pytest.mark.ipv6
 def test_an_ipv6_only_host_has_its_preferred_address(host, start):
     host.ip("address add 2001:db8::5/64 dev eth0 nodad", "address add 2001:db8::6/64 dev eth0 nodad preferred_lft 0",
