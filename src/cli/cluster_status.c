@@ -40,8 +40,8 @@ static bool is_item(const char *name, const char *kind)
 
 bool cluster_field_is_listed(const char *name)
 {
-    return is_item(name, "node") || is_item(name, "member") || strcmp(name, "nodes") == 0 ||
-           strcmp(name, "members") == 0;
+    bool is_count = strcmp(name, "nodes") == 0 || strcmp(name, "members") == 0;
+    return is_count || is_item(name, "node") || is_item(name, "member");
 }
 
 /* ── warnings ── */

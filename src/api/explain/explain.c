@@ -63,7 +63,8 @@ static const char *describe_finding(const struct explanation *x, const struct in
 {
     char detail[CHECKS_REASON_MAX], age[DURATION_TEXT_MAX];
     bool is_probed = spec_is_checked_by_server(i->spec, i->service->policy.check);
-    if (i->is_silent && i->remote_owner == NULL && !is_probed && spec_has_keeper(i->spec))
+    bool is_judged_by_renewals = !is_probed && spec_has_keeper(i->spec);
+    if (i->is_silent && i->remote_owner == NULL && is_judged_by_renewals)
         snprintf(detail, sizeof(detail), "its client has not been heard for at least %s",
                  duration_format_approx(x->context->time->now_ms - i->checks->renewed_ms, age));
     else

@@ -265,7 +265,8 @@ static int take_top_checks(struct service_reader *r, struct definition *def, con
 static void replace_skipped_checks(struct decoder *d, struct definition *def)
 {
     bool has_port = def->port.text != NULL && strcmp(def->port.text, "0") != 0;
-    if (!def->has_skipped_check || def->first[ATTRIBUTE_CHECK] != NULL || !has_port || port_is_udp(def->port.text))
+    bool has_lost_all_checks = def->has_skipped_check && def->first[ATTRIBUTE_CHECK] == NULL;
+    if (!has_lost_all_checks || !has_port || port_is_udp(def->port.text))
         return;
     definition_add(d, def, ATTRIBUTE_CHECK, NULL, "tcp:// interval=10s mode=consul");
 }
