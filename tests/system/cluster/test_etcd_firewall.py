@@ -35,3 +35,8 @@ def test_only_servers_reach_etcd_and_other_ports_stay_open(tmp_path):
             assert can_connect(b, a.address, port)
             assert not can_connect(application_host, a.address, port)
         assert can_connect(application_host, a.address, 5380)
+
+        rules.write_text(rules.read_text().replace(b.address, application_host.address))
+        with a:
+            Tool("nft").accepts("-f", rules)
+        assert can_connect(application_host, a.address, 2379) and not can_connect(b, a.address, 2379)
