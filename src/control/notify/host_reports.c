@@ -533,7 +533,8 @@ static void visit_older_agent(const struct host_reports *all, const struct host_
     struct listed_host host = {
         .from = {spec_keeper_token(spec, token), client->host->address,
                  cstr_or_empty(attribute_text(spec, ATTRIBUTE_HOLDER))},
-        .report = {attribute_text(spec, ATTRIBUTE_HOST_NAME), address != NULL ? address : client->host->address}};
+        .report = {.name = attribute_text(spec, ATTRIBUTE_HOST_NAME),
+                   .address = address != NULL ? address : client->host->address}};
     if (host.report.name == NULL)
         return;
     if (nodes_may_use(all->deps.nodes, FEATURE_HOST_REPORTS)) {
