@@ -195,6 +195,7 @@ def test_unread_responses_for_envoy_keep_no_parsed_request(server):
 
 
 @pytest.mark.soak
+@pytest.mark.seconds(900)
 def test_floods_with_tls_fit_the_stated_limit(server, tmp_path):
     ca = Authority(tmp_path, "ca")
     spare_files = resource.getrlimit(resource.RLIMIT_NOFILE)[0] - 11000

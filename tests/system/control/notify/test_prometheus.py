@@ -9,6 +9,7 @@ import urllib.error
 import urllib.request
 
 import pytest
+import redis
 
 import hosts
 from agent_site import AgentSite
@@ -141,7 +142,10 @@ def test_every_node_names_the_one_that_is_overloaded(cluster):
         proxy.slow_request, proxy.delay_s = b"web", 1.2
 
         def is_overloaded():
-            slow.call("REGISTER", "web", "127.0.0.1", 0, "ID", "a", "HOLDER", "h", "WEIGHT", next(weights))
+            try:
+                slow.call("REGISTER", "web", "127.0.0.1", 0, "ID", "a", "HOLDER", "h", "WEIGHT", next(weights))
+            except redis.ResponseError as error:  # On a busy machine, the delay can reach the timeout for etcd.
+                assert str(error).startswith("UNAVAILABLE")
             return exported(slow) == wanted
 
         wait_until(is_overloaded, 30 + TIMEOUT_S)
