@@ -240,7 +240,8 @@ static int serve(struct agent *a)
         uplink_stop(a->uplink, false);
         return cli_fail(CLI_REFUSED, "%s", a->failure.text);
     }
-    log_event(LOG_LEVEL_INFO, "stopping", "instances", a->must_leave ? "to be deregistered" : "kept for a restart", NULL);
+    log_event(LOG_LEVEL_INFO, "stopping", "instances", a->must_leave ? "to be deregistered" : "kept for a restart",
+              NULL);
     uplink_stop(a->uplink, a->must_leave);
     return CLI_OK;
 }

@@ -530,11 +530,10 @@ static void visit_older_agent(const struct host_reports *all, const struct host_
     const struct instance_spec *spec =
         CONTAINER_OF(client->instances.next, struct kept_instance, in_client)->instance->spec;
     const char *address = attribute_text(spec, ATTRIBUTE_HOST_ADDRESS);
-    struct listed_host host = {
-        .from = {spec_keeper_token(spec, token), client->host->address,
-                 cstr_or_empty(attribute_text(spec, ATTRIBUTE_HOLDER))},
-        .report = {.name = attribute_text(spec, ATTRIBUTE_HOST_NAME),
-                   .address = address != NULL ? address : client->host->address}};
+    struct listed_host host = {.from = {spec_keeper_token(spec, token), client->host->address,
+                                        cstr_or_empty(attribute_text(spec, ATTRIBUTE_HOLDER))},
+                               .report = {.name = attribute_text(spec, ATTRIBUTE_HOST_NAME),
+                                          .address = address != NULL ? address : client->host->address}};
     if (host.report.name == NULL)
         return;
     if (nodes_may_use(all->deps.nodes, FEATURE_HOST_REPORTS)) {
