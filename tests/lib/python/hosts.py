@@ -81,6 +81,10 @@ class Namespace:
             raise OSError(f"{' '.join(words)}: {done.stderr.strip()}")
         return done.stdout
 
+    def sysctl(self, *settings):
+        """Applies settings such as "net.ipv4.ip_forward=1", which must be those of a network namespace."""
+        self.run("unshare", "--mount-proc", "sysctl", *settings)  # A container's own /proc/sys is read-only.
+
     def close(self):
         os.close(self.fd)
 

@@ -107,7 +107,7 @@ class Lan:
         host.ip(f"link set eth0 address {MAC} arp off up",
                 f"address add {address}/{self.interfaces[0].network.prefixlen} dev eth0")
         self.remote.ip(f"link set {link} address {MAC} arp off up", f"route add {address} dev {link}")
-        self.remote.run("sysctl", "net.ipv4.ip_forward=1")
+        self.remote.sysctl("net.ipv4.ip_forward=1")
         host.write("resolv.conf", f"nameserver {self.router}\n")
         return host
 

@@ -111,7 +111,7 @@ class VirtualAddressSite:
     def containers(self, n):
         self.client.run("ip", "link", "add", "br0", "up", "type", "bridge")
         self.client.run("ip", "address", "add", "172.17.0.1/24", "dev", "br0")
-        self.client.run("sysctl", "net.ipv4.ip_forward=1")
+        self.client.sysctl("net.ipv4.ip_forward=1")
         self.a.run("ip", "route", "add", "172.17.0.0/24", "via", self.client.address)
         guests = [self.attach(f"172.17.0.{i + 2}", f"veth{i}", "br0") for i in range(n)]
         for guest in guests:

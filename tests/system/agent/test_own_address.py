@@ -59,7 +59,7 @@ class Site:
     def add_temporary_address(self):
         """Lets the kernel create a temporary address and prefer it, as Ubuntu's defaults do. Returns it."""
         client = self.lan.client
-        client.run("sysctl", "net.ipv6.conf.eth0.use_tempaddr=2")
+        client.sysctl("net.ipv6.conf.eth0.use_tempaddr=2")
         client.ip(f"address change {STABLE}/64 dev eth0 mngtmpaddr valid_lft 9000 preferred_lft 9000")
 
         def source():
@@ -87,7 +87,7 @@ def make_site(lan, server, start_agent, tmp_path):
 def test_clients_follow_a_new_address_although_the_old_one_can_still_be_bound(lan, make_site, version):
     old = lan.interfaces[version == 6]
     new = ipaddress.ip_interface(f"{old.ip + 1}/{old.network.prefixlen}")
-    lan.client.run("sysctl", "net.ipv4.ip_nonlocal_bind=1", "net.ipv6.ip_nonlocal_bind=1")
+    lan.client.sysctl("net.ipv4.ip_nonlocal_bind=1", "net.ipv6.ip_nonlocal_bind=1")
     site = make_site(version)
     site.start_agent()
     with site.start_run():

@@ -144,7 +144,7 @@ def test_an_established_connection_outlasts_the_last_virtual_address(site):
 def test_a_container_reaches_a_remote_instance_a_neighbour_and_its_host(site, bridge_netfilter):
     own, neighbour = site.containers(2)
     with contextlib.suppress(OSError):  # The module may not be loaded.
-        site.client.run("sysctl", f"net.bridge.bridge-nf-call-iptables={bridge_netfilter}")
+        site.client.sysctl(f"net.bridge.bridge-nf-call-iptables={bridge_netfilter}")
     others = [site.backend(host, port) for port, host in enumerate([site.a, neighbour, site.client], 8001)]
     itself = site.backend(own, 8004)
     site.start(*others, itself)
@@ -479,7 +479,7 @@ def test_doctor_says_when_a_host_lacks_the_rules_or_a_route(site):
     site.backend(site.a, 8001)
     site.backend(site.a, 8002, address=site.a.address6)
     site.router.run("ip", "route", "add", "unreachable", "default")
-    site.router.run("sysctl", "net.ipv4.ip_forward=1")
+    site.router.sysctl("net.ipv4.ip_forward=1")
     (status, message), = findings(site)
     assert status == "warning" and "has no rules" in message
     (status, message), = findings(site, "virtual.web")

@@ -255,7 +255,7 @@ def test_prometheus_keeps_a_failed_target(lan):
 @pytest.mark.parametrize("resolver", ["ares", "native"])
 def test_grpc_round_robin_follows_a_growing_service(lan, resolver):
     pytest.importorskip("grpc")
-    lan.remote.run("sysctl", "net.ipv4.ip_nonlocal_bind=1")
+    lan.remote.sysctl("net.ipv4.ip_nonlocal_bind=1")
     servers = lan.remote.start(sys.executable, "-c", GRPC_SERVERS, *addresses(SIZES[-1]), stdout=subprocess.PIPE)
     assert servers.stdout.readline()
     register(lan, 1)

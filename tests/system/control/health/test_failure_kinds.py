@@ -61,7 +61,7 @@ def test_only_a_reset_is_a_refusal(server, verdict, kind, start_network):
     checks = ["tcp://", "tcp:// body=x", "tls://", "http://", "https://", "grpc://"]
     _, there = start_network(2)
     add_rule(there, f"tcp dport 80 {verdict}", "input")
-    there.run("sysctl", "-w", "net.ipv4.icmp_ratelimit=0")
+    there.sysctl("net.ipv4.icmp_ratelimit=0")
     s = server()
     for n, check in enumerate(checks):
         s.call("REGISTER", f"s{n}", there.address, 80, "CHECK", f"{check} interval=1m")

@@ -178,7 +178,7 @@ def run(schedule, programs):
 
         remote, *client_hosts = stack.enter_context(contextlib.closing(Hosts(1 + len(programs))))
         stack.enter_context(remote)
-        remote.run("sysctl", "net.ipv4.icmp_ratemask=0")  # Both twins must learn of a closed port.
+        remote.sysctl("net.ipv4.icmp_ratemask=0")  # Both twins must learn of a closed port.
         servers = [stack.enter_context(NameServer(f"{NETWORK}{53 + n}")) for n in range(len(schedule.records))]
         for server in servers:
             remote.run("ip", "address", "add", server.address, "dev", "eth0")
