@@ -56,9 +56,12 @@ before-install:
 		{ . $(srcdir)/contrib/upgrade_check.sh && check_upgrade "$(bindir)/rollcall" "$(sysconfdir)/rollcall"; }
 
 # These targets need root and a Debian mirror. The scripts list their variables.
-.PHONY: check-packages check-cluster check-resolver check-applications check-container check-arm64 check-oldest
+.PHONY: check-packages check-cluster check-boot check-resolver check-applications check-container check-arm64
+.PHONY: check-oldest
 check-cluster:
 	$(srcdir)/tests/install/cluster
+check-boot:
+	$(srcdir)/tests/install/boot
 check-resolver: check-twins
 	$(srcdir)/tests/install/resolver
 check-applications:

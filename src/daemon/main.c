@@ -44,10 +44,17 @@ static void print_note(const char *text)
 static void serve(struct server *s, const struct options *o, int *background_fd)
 {
     server_reload_listen(s);
-    server_report_ready(s, o->ready_fd);
-    daemonize_ready(background_fd);
+    if (s->node.role->is_joining)
+        daemonize_ready(background_fd); /* An init script or the unit's reload is waiting. */
+    bool is_loaded = server_await_registry(s);
+    if (is_loaded) {
+        server_report_ready(s, o->ready_fd);
+        daemonize_ready(background_fd);
+    }
+
     server_run(s);
-    server_hosts_save(s);
+    if (is_loaded)
+        server_hosts_save(s);
 }
 
 /* Returns the exit status of the process, given the result of the startup and the reason for the shutdown. */

@@ -15,7 +15,7 @@ enum module_stage {
     MODULE_STAGE_STORE,    /* The event loop exists. The module may provide the store. */
     MODULE_STAGE_CORE,     /* The core exists, and its registry is still empty. */
     MODULE_STAGE_RESTORED, /* The stored instances are in the registry. */
-    MODULE_STAGE_DNS,      /* The first snapshot is published. In an upgrade, MODULE_SYNCED has also passed. */
+    MODULE_STAGE_DNS,      /* The first snapshot is published. In an upgrade, server_join has also returned. */
 };
 
 struct module_entry {

@@ -92,8 +92,9 @@ static void on_module_event(void *arg, enum module_event event)
         server_restore_health(s);
         s->tokens.is_outdated = true;
         server_tokens_update(s);
-        ev_break(s->loop, EVBREAK_ALL); /* ends the wait in server_join */
     }
+    if (event == MODULE_SYNCED || event == MODULE_SYNC_OVERDUE)
+        ev_break(s->loop, EVBREAK_ALL); /* ends the wait in server_join or server_await_registry */
     if (event == MODULE_ADDRESSES_CHANGED || event == MODULE_DEFAULT_ADDRESS_CHANGED || event == MODULE_NODES_CHANGED)
         server_apply_names(s, s->inputs);
     if (event == MODULE_ADDRESSES_CHANGED)
@@ -556,11 +557,25 @@ bool server_join(struct server *s)
         main_loop_begin(s->main_loop);
         while (modules_status(&s->modules).is_syncing && s->lifecycle.stop == STOP_NONE)
             ev_run(s->loop, 0);
-        /* The resolver cache restores only host names that are in use, and a node has just learned which those are. */
-        if (s->lifecycle.upgrade == UPGRADE_NONE && s->local_node != NULL)
-            server_hosts_restore(s);
     }
     return s->lifecycle.stop == STOP_NONE;
+}
+
+bool server_await_registry(struct server *s)
+{
+    if (s->node.role->is_joining) {
+        sd_notify_send("READY=1");
+        main_loop_begin(s->main_loop);
+    }
+    while (s->node.role->is_joining && s->lifecycle.stop == STOP_NONE)
+        ev_run(s->loop, 0);
+    if (s->lifecycle.stop != STOP_NONE)
+        return false;
+
+    /* The resolver cache restores only host names that are in use, and a node has just learned which those are. */
+    if (s->local_node != NULL && !s->lifecycle.replaces_loaded)
+        server_hosts_restore(s);
+    return true;
 }
 
 /* Writes the listening addresses and the PID as JSON to the --ready-fd descriptor, and closes it. */
@@ -612,7 +627,8 @@ void server_run(struct server *s)
 {
     crashes_serve(s);
     main_loop_begin(s->main_loop);
-    ev_run(s->loop, 0);
+    if (s->lifecycle.stop == STOP_NONE)
+        ev_run(s->loop, 0);
     if (s->lifecycle.stop == STOP_SIGNAL)
         finish_queries(s);
     on_iteration_end(s); /* Finish the interrupted iteration, so that pending replies are sent. */

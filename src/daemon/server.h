@@ -106,9 +106,12 @@ int server_start(struct server *s, const struct config_source *src, struct input
                  bool replaces, struct err *e) MUST_CHECK;
 /* Opens the remaining DNS sockets and starts the modules of MODULE_STAGE_DNS. */
 int server_start_workers(struct server *s, struct err *e) MUST_CHECK;
-/* Runs the event loop until the initial state has arrived from etcd, if any is expected. Returns false if the server
- * must shut down instead. */
+/* Runs the event loop until the initial state has arrived from etcd or is overdue, if any is expected. Returns false if
+ * the server must shut down instead. */
 bool server_join(struct server *s);
+/* If a node still lacks the registry, lets systemd continue the boot, and runs the event loop until it has arrived.
+ * Returns false if the server must shut down instead. */
+bool server_await_registry(struct server *s);
 /* Reports readiness to the log and to systemd. Unless `fd` is -1, also writes the listening addresses to it as JSON and
  * closes it. */
 void server_report_ready(const struct server *s, int fd);

@@ -113,7 +113,7 @@ FAKE(void, ev_break, struct ev_loop *loop, int how)
 
 FAKE(void, sd_notify_send, const char *state)
 {
-    TRACE(TOPIC_DAEMON, "systemd: %s", strchr(state, '\n') + 1);
+    TRACE(TOPIC_DAEMON, "systemd: %s", state);
 }
 
 static void trace_log(const char *line)
@@ -237,8 +237,10 @@ FAKE(void, alerting_load_value, struct alerting *a, const char *key, const void 
 
 static void on_emit(void *arg, enum module_event event)
 {
-    static const char *const names[] = {
-        [MODULE_NODES_CHANGED] = "nodes changed", [MODULE_SYNCED] = "synced", [MODULE_SAVE] = "save"};
+    static const char *const names[] = {[MODULE_NODES_CHANGED] = "nodes changed",
+                                        [MODULE_SYNCED] = "synced",
+                                        [MODULE_SYNC_OVERDUE] = "continues its startup",
+                                        [MODULE_SAVE] = "save"};
     TRACE(TOPIC_DAEMON, "%s", names[event]);
 }
 

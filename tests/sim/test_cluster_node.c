@@ -894,6 +894,7 @@ static void run_upgrade(void)
 {
     module_world.lifecycle.upgrade =
         choose(1, (const char *const[]){"none", "taking-over", "settling", "handed-over", NULL});
+    module_world.lifecycle.replaces_loaded = module_world.lifecycle.upgrade == UPGRADE_TAKING_OVER;
 }
 
 static void run_stop(void)

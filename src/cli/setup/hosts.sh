@@ -505,7 +505,7 @@ apply_renewal() {
     if is_active rollcalld; then
         systemctl reload rollcalld
     else
-        systemctl --no-block restart rollcalld # A node that is still waiting for etcd cannot be reloaded.
+        systemctl --no-block restart rollcalld
     fi
     if (retry 10 "reach etcd" has_quorum) 2>/dev/null; then
         apply_all

@@ -1,7 +1,7 @@
 /* Joins and leaves the cluster, and reports the state of this node's view of etcd.
  *
  * - Until the registry is loaded, queries for services get SERVFAIL so that clients try another server. If etcd is
- *   unreachable, the node serves its snapshot, logs the reason periodically and extends systemd's startup timeout.
+ *   unreachable, the node serves its snapshot and logs the reason periodically. It delays the host's boot only briefly.
  * - If etcd fails later, the workers serve the local replica, which is marked as stale after a while.
  * - If another process keeps or takes over the node name, or a node is too old to be joined, this process exits.
  * - At shutdown the node first revokes its session, so that the other nodes adopt its instances at once. */
@@ -31,9 +31,10 @@
 #include "platform/sys/sd_notify.h"
 #include "platform/sys/secret.h"
 
-#define WAIT_LOG_MS 5000       /* Interval between log messages while startup waits for etcd. */
-#define IMBALANCE   100        /* A difference of fewer instances than this is not worth rebalancing. */
-#define EXTEND_USEC "30000000" /* Startup timeout extension requested from systemd, in microseconds. */
+#define WAIT_LOG_MS     5000  /* Interval between log messages while the node waits for etcd. */
+#define WAIT_FAILING_MS 10000 /* Startup waits this long for an etcd that fails, which may be starting too. */
+#define WAIT_MAX_MS     80000 /* Startup waits this long for one that works. The unit's timeout is 90 s. */
+#define IMBALANCE       100   /* A difference of fewer instances than this is not worth rebalancing. */
 
 /* ── callbacks ── */
 
@@ -223,7 +224,7 @@ static int make_cluster(struct local_node *n, struct err *e)
         .max_proxied = PEERS_PROXIED_MAX,
         .etcd_quota = n->config->quota,
         .imbalance = IMBALANCE,
-        .replaces = n->deps.lifecycle->upgrade == UPGRADE_TAKING_OVER,
+        .replaces = n->deps.lifecycle->replaces_loaded,
         .seed = random_u64(),
     };
     if (getrandom(o.token_bits, sizeof(o.token_bits), 0) != sizeof(o.token_bits))
@@ -250,6 +251,7 @@ int cluster_module_start(struct local_node *n, const struct cluster_module_deps 
                              .role = {.is_joining = true},
                              .time = deps->time,
                              .config = etcd_config(settings->config),
+                             .is_awaited = true,
                              .view = VIEW_NONE};
     n->callbacks = (struct command_cluster){
         .arg = n, .knows_token = verify_token, .token_of = token_of, .receive = receive, .forget = forget};
@@ -299,7 +301,7 @@ static void reloaded(void *self, const struct module_settings *settings)
 
 /* ── events ── */
 
-/* Logs why startup is waiting, and extends systemd's startup timeout, at most once per WAIT_LOG_MS. */
+/* Logs why the node is waiting, at most once per WAIT_LOG_MS. */
 static void log_waiting(struct local_node *n)
 {
     struct cluster_status st;
@@ -311,9 +313,28 @@ static void log_waiting(struct local_node *n)
         if (reason[0] == '\0')
             reason = "the registry is still being loaded from etcd";
         log_event(LOG_LEVEL_WARN, "waiting_for_etcd", "reason", reason, NULL);
-        sd_notify_send("STATUS=waiting for etcd\nEXTEND_TIMEOUT_USEC=" EXTEND_USEC);
+        sd_notify_send("STATUS=waiting for etcd");
     }
     n->log_ms = n->time->mono_ms + WAIT_LOG_MS;
+}
+
+/* Lets startup continue without the registry once it has waited long enough. The host's boot waits for startup, and
+ * etcd may be down for days, or need a tunnel that comes later in that boot. */
+static void limit_startup_wait(struct local_node *n)
+{
+    if (!n->is_awaited || n->deps.lifecycle->replaces_loaded)
+        return;
+    if (n->awaited_ms == 0)
+        n->awaited_ms = n->time->mono_ms;
+
+    struct cluster_status st;
+    cluster_status(n->cluster, &st);
+    uint64_t limit_ms = st.error[0] != '\0' ? WAIT_FAILING_MS : WAIT_MAX_MS;
+    if (n->time->mono_ms - n->awaited_ms < limit_ms)
+        return;
+
+    n->is_awaited = false;
+    n->deps.daemon.emit(n->deps.daemon.arg, MODULE_SYNC_OVERDUE);
 }
 
 /* Logs that the replica has become stale, and remembers since when, or logs that it is fresh again. */
@@ -345,6 +366,7 @@ static void finish_joining_if_due(struct local_node *n)
     if (cluster_is_behind(n->cluster) && n->time->mono_ms - n->loaded_ms < n->config->max_staleness_ms)
         return;
     n->role.is_joining = false;
+    n->is_awaited = false;
     n->deps.daemon.emit(n->deps.daemon.arg, MODULE_SYNCED);
 }
 
@@ -436,6 +458,7 @@ static void begin_iteration(struct local_node *n)
     } else {
         set_view(n, node_snapshot_view(n));
         log_waiting(n);
+        limit_startup_wait(n);
     }
     core_begin(n->late.core, n->time);
     if (n->deps.lifecycle->upgrade < UPGRADE_SETTLING)
@@ -513,7 +536,7 @@ static void status(const void *self, struct module_status *out)
         out->not_ready = "stale: etcd is unreachable or slow";
     else if (st.is_full)
         out->not_ready = "etcd has reached its quota and rejects writes";
-    out->is_syncing |= n->role.is_joining;
+    out->is_syncing |= n->is_awaited;
     out->is_leaving |= n->is_leaving;
     out->has_stalled |= cluster_is_stalled(n->cluster, clock_mono_ms());
 }

@@ -61,8 +61,10 @@ struct local_node {
     struct command_cluster callbacks;
     const struct loop_time *time;
     const struct config_etcd *config;
-    uint64_t log_ms;    /* Time of the next log message while startup waits for etcd. */
-    uint64_t loaded_ms; /* When the initial load from etcd completed, or 0 before that. */
+    bool is_awaited;     /* The daemon's startup is waiting for the initial load. */
+    uint64_t awaited_ms; /* When that wait began, or 0 before the first event loop iteration. */
+    uint64_t log_ms;     /* Time of the next log message while the node waits for etcd. */
+    uint64_t loaded_ms;  /* When the initial load from etcd completed, or 0 before that. */
     uint64_t stale_since_ms;
     enum answer_db_view view;
     bool is_stale, is_leaving;

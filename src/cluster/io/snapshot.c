@@ -74,14 +74,14 @@ static void load(struct local_node *n)
               "DNS is served from the snapshot until etcd is reachable", NULL);
 }
 
-/* Returns true if the snapshot file should be read now: snapshots are enabled, no attempt has been made, no upgrade is
- * in progress, and etcd is failing before the initial load. */
+/* Returns true if the snapshot file should be read now: snapshots are enabled, no attempt has been made, no old process
+ * has the registry, and etcd is failing before the initial load. */
 static bool should_load(const struct local_node *n)
 {
     if (!n->snapshot.is_enabled || n->snapshot.was_read)
         return false;
     /* During an upgrade, the old process keeps serving its replica, which is at least as recent. */
-    return n->deps.lifecycle->upgrade == UPGRADE_NONE && cluster_may_preload(n->cluster);
+    return !n->deps.lifecycle->replaces_loaded && cluster_may_preload(n->cluster);
 }
 
 enum answer_db_view node_snapshot_view(struct local_node *n)

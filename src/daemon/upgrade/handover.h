@@ -28,6 +28,8 @@
 #define HANDOVER_STOPPED    "stopped_serving"   /* no arguments */
 #define HANDOVER_ERROR      "error"             /* the reason why the old process refuses the upgrade */
 
+#define HANDOVER_NOT_LOADED 0 /* the REVISION of a node that is still waiting for etcd */
+
 struct handover_message {
     char text[HANDOVER_TEXT_MAX];
     int fds[HANDOVER_FDS_MAX]; /* The receiver owns received descriptors, which are close-on-exec. */

@@ -147,7 +147,9 @@ int new_process_take_registry(struct server *s, struct err *e)
     rc = receive_reply(u, &m, e);
     if (rc != 0)
         return rc;
-    return parse_released(&m, u, e);
+    rc = parse_released(&m, u, e);
+    s->lifecycle.replaces_loaded = u->revision != HANDOVER_NOT_LOADED;
+    return rc;
 }
 
 /* Announces that this process serves DNS, waits until the old process has stopped serving it or has died, and closes

@@ -221,8 +221,9 @@ static void send_released(struct server *s)
         m.fds[m.n_fds++] = fileno(hosts);
         m.fds[m.n_fds++] = fileno(leases);
     }
-    snprintf(m.text, sizeof(m.text), HANDOVER_RELEASED " %" PRIu64 " %" PRIu64 " %s", s->registry_id,
-             registry_revision(s->registry), cstr_or_empty(u->saved_path));
+    uint64_t revision = s->node.role->is_joining ? HANDOVER_NOT_LOADED : registry_revision(s->registry);
+    snprintf(m.text, sizeof(m.text), HANDOVER_RELEASED " %" PRIu64 " %" PRIu64 " %s", s->registry_id, revision,
+             cstr_or_empty(u->saved_path));
     (void)!handover_send(u->fd, &m); /* on_message detects it if the new process has exited. */
     if (hosts != NULL)
         fclose(hosts);

@@ -34,9 +34,10 @@ enum module_event {
     MODULE_DEFAULT_ADDRESS_CHANGED, /* The address for instances without one has changed. */
 
     /* Startup, graceful upgrade and shutdown. */
-    MODULE_RESTORED, /* The stored instances and the service files are in the registry. */
-    MODULE_SYNCED,   /* The initial state has arrived from etcd. */
-    MODULE_PAUSE,    /* Do not start to process new client requests. */
+    MODULE_RESTORED,     /* The stored instances and the service files are in the registry. */
+    MODULE_SYNCED,       /* The initial state has arrived from etcd. */
+    MODULE_SYNC_OVERDUE, /* Startup continues without that state. MODULE_SYNCED still follows. */
+    MODULE_PAUSE,        /* Do not start to process new client requests. */
     MODULE_RESUME,
     MODULE_SAVE,   /* Write pending state to the store, which is about to be released. */
     MODULE_RETAKE, /* The new process failed after it had received the registry. */
@@ -63,6 +64,7 @@ enum stop_reason {
 struct lifecycle {
     enum upgrade_state upgrade;
     enum stop_reason stop;
+    bool replaces_loaded; /* The old process of the upgrade had loaded the registry, so this one must too. */
 };
 
 /* The cluster module owns this state. Other modules read it through a const pointer. */
@@ -99,7 +101,7 @@ struct module_settings {
 /* The combined state of all modules. A module may set a member, but never clears one. */
 struct module_status {
     const char *not_ready; /* static string that explains why responses may be out of date; NULL if ready */
-    bool is_syncing;       /* The startup must wait for MODULE_SYNCED. */
+    bool is_syncing;       /* The startup must wait for MODULE_SYNCED or MODULE_SYNC_OVERDUE. */
     bool has_pending;      /* Requests are in progress, so the registry cannot be handed over. */
     bool has_connections;  /* Clients are still connected after the registry was handed over. */
     bool is_leaving;       /* etcd has not confirmed MODULE_FINISH or MODULE_LEAVE yet. */

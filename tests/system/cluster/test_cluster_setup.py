@@ -274,7 +274,9 @@ def expire_certificates(first, *others):
         host.run(f"sh -c {script} {host.state}; systemctl stop rollcalld; systemctl stop etcd", ca)
     for host in first, *others:
         host.run("[ ! -e /var/lib/etcd/rollcall ] || systemctl start etcd; systemctl --no-block start rollcalld")
-        wait_until(lambda: "waiting_for_etcd" in host.log("rollcalld"))
+    for host in first, *others:
+        wait_until(lambda: host.attempt("systemctl is-active rollcalld").returncode == 0)
+        assert "waiting_for_etcd" in host.log("rollcalld")
 
 
 def test_expired_certificates_are_renewed_without_a_quorum(boot):

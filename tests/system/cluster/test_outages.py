@@ -7,6 +7,7 @@ import random
 import re
 import shutil
 import signal
+import socket
 import sqlite3
 import subprocess
 import urllib.request
@@ -219,6 +220,49 @@ def test_snapshot_is_served_but_never_written_back(cluster, tmp_path):
     wait_until(lambda: b"10.0.0.4" in contents(*snapshots(tmp_path, "a")))
     assert a.call("RENEW", "web", "one") > 0
     assert not c.etcd.keys("/rollcall/instances/gone/")
+
+
+def test_node_without_etcd_lets_the_boot_continue_and_can_be_reloaded_and_replaced(cluster, tmp_path):
+    c = cluster(nodes=0)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        a = add_node(c, "a", tmp_path).start()
+        a.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
+        a.stop()
+        c.etcd.stop()
+        manager.bind(str(tmp_path / "notify"))
+        manager.settimeout(TIMEOUT_S)
+        a.env = {"NOTIFY_SOCKET": manager.getsockname()}
+        a.launch()
+        while (state := manager.recv(256)) != b"READY=1":
+            assert state == b"STATUS=waiting for etcd"
+    with pytest.raises(OSError, match="HTTP Error 503"):
+        urllib.request.urlopen(f"http://{a.http}/readyz", timeout=TIMEOUT_S)
+    subprocess.run([a.program, "--reload", str(a.process.pid)], check=True, timeout=TIMEOUT_S)
+
+    old = a.process
+    a.launch("--replace")
+    while old.poll() is None:
+        assert a.query_records(a.name("web"), "A") == ["10.0.0.1"]
+    assert old.returncode == 0 and a.query_records(a.name("web"), "A") == ["10.0.0.1"]
+    assert a.log().count("event=ready") == 1
+
+    c.etcd.start()
+    a.wait_ready()
+    a.call("REGISTER", "new", "10.0.0.2", 80)
+    a.replace()
+
+
+def test_upgrade_without_etcd_keeps_the_process_that_has_the_registry(cluster, tmp_path):
+    c = cluster(nodes=0)
+    a = add_node(c, "a", tmp_path).start()
+    c.etcd.stop()
+    old = a.process
+    a.launch("--replace")
+    a.wait_log("event=waiting_for_etcd", 4)
+    assert old.poll() is None and "event=snapshot_loaded" not in a.log()
+    c.etcd.start()
+    a.wait_ready()
+    assert old.wait(TIMEOUT_S) == 0
 
 
 def test_node_that_starts_without_etcd_notices_a_silent_client(cluster, tmp_path):
