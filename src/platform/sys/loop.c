@@ -89,7 +89,7 @@ static void record_duration(struct main_loop *t, uint64_t spent_ms)
     uint64_t now_ms = t->time.mono_ms;
     advance_minute(t, now_ms);
     size_t bucket = 0;
-    while (spent_ms > main_loop_buckets_ms[bucket])
+    while (bucket < MAIN_LOOP_BUCKETS - 1 && spent_ms > main_loop_buckets_ms[bucket])
         bucket++;
     t->buckets[bucket]++;
     t->sum_ms += spent_ms;
