@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "control/sync/consul.h"
@@ -151,7 +150,7 @@ static void read_meta(const struct consul_entry *entry, struct consul_fields *f)
     const char *key;
     const json_t *value;
     json_object_foreach (json_object_get(entry->service, "Meta"), key, value)
-        if (json_is_string(value) && !ascii_has_prefix(key, META_CONSUL) && strcmp(key, META_ETCD_KEY) != 0)
+        if (json_is_string(value) && !meta_key_is_reserved(key))
             add_meta(f, key, json_string_value(value));
     json_object_foreach (json_object_get(entry->node, "Meta"), key, value) {
         if (f->in.n_meta == META_MAX || cstr_is_empty(json_string_value(value)))

@@ -182,7 +182,9 @@ static void add_json_meta(struct import_fields *p, const char *key, const json_t
 {
     if (p->in.n_meta == META_MAX)
         return;
-    if (json_is_integer(value)) {
+    if (meta_key_is_reserved(key)) {
+        p->warning = "the metadata \"" META_ETCD_KEY "\" and \"" META_CONSUL "*\" is reserved, and is not imported";
+    } else if (json_is_integer(value)) {
         char *text = p->meta_values[p->in.n_meta];
         snprintf(text, NUMBER_TEXT_MAX, "%lld", (long long)json_integer_value(value));
         add_meta(p, key, text);

@@ -161,6 +161,11 @@ const char *spec_meta(const struct instance_spec *d, const char *key)
     return NULL;
 }
 
+bool meta_key_is_reserved(const char *key)
+{
+    return ascii_has_prefix(key, META_CONSUL) || strcmp(key, META_ETCD_KEY) == 0;
+}
+
 bool spec_is_imported(const struct instance_spec *d)
 {
     return spec_meta(d, META_ETCD_KEY) != NULL || spec_is_from_consul(d);

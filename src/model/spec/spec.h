@@ -169,6 +169,8 @@ bool spec_equal(const struct instance_spec *a, const struct instance_spec *b);
 /* Like spec_equal, but also disregards the lease duration, RENEW_TIMEOUT, SOURCE, HOLDER, the author, and a STATED_ID
  * that repeats the ID. */
 bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b);
+/* Returns true for a metadata key whose meaning is rollcall's, so that an import must not copy it from its source. */
+bool meta_key_is_reserved(const char *key);
 bool spec_is_imported(const struct instance_spec *d);    /* True if it has META_ETCD_KEY or META_CONSUL_IMPORT. */
 bool spec_is_from_consul(const struct instance_spec *d); /* True if it has META_CONSUL_IMPORT. */
 bool spec_is_container(const struct instance_spec *d);   /* True if it has CHECK_OF_CONTAINER. */

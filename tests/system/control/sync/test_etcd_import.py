@@ -184,6 +184,17 @@ def test_cluster_imports_puts_and_deletes(cluster):
     c.wait_answer("web", [])
 
 
+@pytest.mark.parametrize("key", ["consul-import", "etcd-key", "consul-agent"])
+def test_reserved_metadata_is_not_imported(cluster, key):
+    """The Consul import took such an instance for its own, and removed it again and again."""
+    c = cluster(nodes=1, options={"etcd.import": "endpoints:/svc"})
+    c.etcd.ctl("put", "/svc/web/a", json.dumps({"Addr": "10.0.0.1:80", "Metadata": {key: "yes", "zone": "eu"}}))
+    c[0].wait_log("is reserved, and is not imported")
+    c.wait_answer("web", ["10.0.0.1"])
+    assert json.loads(c[0].cli("ls", "web", "--json").stdout)[0]["meta"] == {"etcd-key": "/svc/web/a", "zone": "eu"}
+    assert "event=deregistered" not in c[0].log()
+
+
 def test_imported_instances_are_spread_over_nodes(cluster):
     """One node imports all instances, but the health checks must be distributed."""
     import etcd3
