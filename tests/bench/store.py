@@ -1,5 +1,5 @@
 """Benchmarks the SQLite store: durable registrations compared with plain SQLite, their effect on DNS queries, and the
-startup time and file size with a million instances.
+startup time and file size with a million instances, and what an idle server writes.
 
 In each round, a new server receives registrations on 64 connections with one request in flight on each. Renewals sent
 in the same way need no disk access and give an upper bound for any store. The registrations are repeated at pipeline
@@ -23,8 +23,8 @@ import servers
 from servers import finish, load
 
 TITLE = "Store"
-DEFAULTS = {"pairs": 7, "seconds": 0.5, "services": 2000, "large": 100000}
-QUICK = {"pairs": 1, "seconds": 0.5, "services": 20, "large": 30}
+DEFAULTS = {"pairs": 7, "seconds": 0.5, "services": 2000, "large": 100000, "idle": 300}
+QUICK = {"pairs": 1, "seconds": 0.5, "services": 20, "large": 30, "idle": 1}
 CONNECTIONS = 64
 GROUP = 64
 SLICES = 3         # pairs of DNS measurements per round, without and with write load
@@ -32,6 +32,7 @@ MARGIN_S = 0.2      # The write load starts this long before a measurement and e
 STARTS = 3         # starts measured after a clean shutdown, and again after kill -9
 START_RATIO = 1    # the goal for a start, relative to plain SQLite reading as many rows into memory
 FILE_BYTES = 400
+IDLE_MB_PER_DAY = 100
 
 
 class Bench:
@@ -171,15 +172,26 @@ class Bench:
                 server.process.send_signal(number)
                 server.process.wait(60)
 
+    # ── an idle server ──
+
+    def idle(self):
+        self.progress.step("an idle server", self.args.idle)
+        server = self.server(self.path("idle.db"))
+        before = written_bytes(server.pid)
+        time.sleep(self.args.idle)
+        self.idle_mb_per_day = (written_bytes(server.pid) - before) / 1e6 * 86400 / self.args.idle
+
     def run(self):
         args = self.args
-        self.progress.plan(args.pairs * (7 + SLICES * 3 * args.seconds) + args.large * 10 / 30000 + STARTS * 10)
+        self.progress.plan(args.pairs * (7 + SLICES * 3 * args.seconds) + args.large * 10 / 30000 + STARTS * 10
+                           + args.idle)
         self.start_queries()
         for n in range(args.pairs):
             where = f"store, round {n + 1} of {args.pairs}"
             self.round(where)
             self.queries(where)
         self.large()
+        self.idle()
 
 
 def cpu_of_all(pid):
@@ -187,6 +199,12 @@ def cpu_of_all(pid):
     ended = os.times()
     return (machine.cpu_by_thread(pid)[pid], machine.thread_seconds(pid, "store"),
             ended.children_user + ended.children_system)
+
+
+def written_bytes(pid):
+    """Returns what the process has sent to the disk, without the journal of the file system."""
+    with open(f"/proc/{pid}/io", encoding="ascii") as f:
+        return int(dict(line.split(": ") for line in f)["write_bytes"])
 
 
 def size_of(path):
@@ -230,6 +248,7 @@ def text(bench):
     goals.at_most(f"CPU time until the first response, relative to plain SQLite reading as many rows ({read_s:.2f} s)",
                   max(median(s) for s in bench.starts.values()) / read_s, START_RATIO, "{:.1f}")
     goals.at_most("database bytes per instance", bench.file_bytes, FILE_BYTES, "{:.0f}")
+    goals.at_most("MB that an idle server writes in a day", bench.idle_mb_per_day, IDLE_MB_PER_DAY, "{:.0f}")
     return "\n\n".join([
         f"{bench.args.pairs} rounds of {bench.count:,} registrations each, on {file_system(bench.directory)}; medians, "
         "with quartiles. A registration counts when it is acknowledged, that is, on disk.",

@@ -196,7 +196,7 @@ struct store_record {
     /* Remaining time (> 0) of a re-registration block. A store without a clock returns the original duration. A cluster
      * store returns 1 for a block that has expired but is still stored. */
     uint64_t hold_ms;
-    uint64_t downtime_ms; /* Time since a server last used the store, or UINT64_MAX if unknown. */
+    uint64_t downtime_ms; /* No server has used the store for at least this long. UINT64_MAX if unknown. */
 
     /* The remaining members are used only in a cluster. */
     uint64_t revision;              /* Revision of the write that produced this record. */

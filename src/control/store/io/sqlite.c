@@ -6,13 +6,13 @@
  *     poll   ◄─ `done` ◄─ wake ────────────────────────── the whole group has succeeded or failed
  *
  * A group consists of the writes that arrived during the previous commit, so a slow disk produces larger groups and
- * never blocks the control thread. Every second the thread writes a heartbeat, from which the next server process
+ * never blocks the control thread. Every minute the thread writes a heartbeat, from which the next server process
  * computes the downtime.
  *
  * Failure handling:
  * - If a transaction fails, its writes complete as failed, or with an unknown outcome if it has reached the WAL. Later
- *   transactions and heartbeats are still attempted, so recovery is automatic. The first failure and the recovery are
- *   logged.
+ *   transactions are still attempted, and a heartbeat every second, so recovery is automatic. The first failure and
+ *   the recovery are logged.
  * - If the disk hangs, writes and their clients wait, and writes beyond PENDING_MAX are rejected. Lease expiries and
  *   health changes must not wait, or DNS would return dead instances. After HANG_MS they complete as failed, so the
  *   registry applies and resubmits them. If the first write succeeded after all, the duplicate is harmless.
@@ -40,10 +40,10 @@
 #include "control/store/io/sqlite_file.h"
 #include "platform/sys/thread.h"
 
-#define GROUP_MAX    2048   /* maximum writes per transaction */
-#define PENDING_MAX  262144 /* maximum outstanding writes, about 40 MB */
-#define HEARTBEAT_MS 1000
-#define HANG_MS      3000 /* The disk counts as hung after this time; longer than SQLite's busy timeout. */
+#define GROUP_MAX   2048   /* maximum writes per transaction */
+#define PENDING_MAX 262144 /* maximum outstanding writes, about 40 MB */
+#define UPKEEP_MS   1000
+#define HANG_MS     3000 /* The disk counts as hung after this time; longer than SQLite's busy timeout. */
 
 /* A FIFO queue of writes. */
 struct queue {
@@ -69,7 +69,7 @@ struct sqlite_store {
     pthread_cond_t work;  /* signalled when there is data to write, and at shutdown */
     struct queue pending, done;
     struct kv kv_pending;       /* key-value changes waiting to be written */
-    bool is_kv_due;             /* Write `kv_pending` now instead of at the next heartbeat. */
+    bool is_kv_due;             /* Write `kv_pending` now instead of at the next upkeep. */
     struct sqlite_write *group; /* the writes being committed, or NULL */
     uint64_t busy_since_ms;     /* monotonic time at which the thread began its current I/O; 0 while idle */
     bool is_stopping;
@@ -223,16 +223,32 @@ static void heartbeat(struct sqlite_store *s)
     struct err e;
     pthread_mutex_lock(&s->file_lock);
     int rc = sqlite_file_heartbeat(s->file, s->revision, &e);
-    update_damage(s);
     pthread_mutex_unlock(&s->file_lock);
     update_status(s, rc, &e);
 }
 
-static struct timespec next_heartbeat(void)
+/* Follows the damage, and writes a heartbeat if that is due or the store is failing. A success then shows the recovery,
+ * and overwrites in the WAL what a failed commit has left there. */
+static void upkeep(struct sqlite_store *s)
+{
+    pthread_mutex_lock(&s->lock);
+    bool is_failing = s->status.error[0] != '\0';
+    pthread_mutex_unlock(&s->lock);
+
+    pthread_mutex_lock(&s->file_lock);
+    update_damage(s);
+    bool is_due = sqlite_file_needs_heartbeat(s->file);
+    pthread_mutex_unlock(&s->file_lock);
+
+    if (is_failing || is_due)
+        heartbeat(s);
+}
+
+static struct timespec next_upkeep(void)
 {
     struct timespec t;
     (void)clock_gettime(CLOCK_MONOTONIC, &t);
-    t.tv_sec += HEARTBEAT_MS / 1000;
+    t.tv_sec += UPKEEP_MS / 1000;
     return t;
 }
 
@@ -275,14 +291,14 @@ static void *thread_main(void *arg)
 {
     struct sqlite_store *s = arg;
     struct queue group;
-    struct timespec next = next_heartbeat();
+    struct timespec next = next_upkeep();
     pthread_setname_np(pthread_self(), "store");
     while (wait_for_work(s, &next, &group)) {
         if (group.n > 0 || s->kv_in_flight.by_key.len > 0)
             commit_group(s, &group);
         if (is_past(&next)) {
-            heartbeat(s);
-            next = next_heartbeat();
+            upkeep(s);
+            next = next_upkeep();
         }
     }
     heartbeat(s);

@@ -29,6 +29,7 @@
 #include "control/store/io/sqlite_schema.h"
 
 #define REVISION_RESERVE (UINT64_C(1) << 36) /* revisions that may be issued between two heartbeats */
+#define HEARTBEAT_MS     60000               /* Each one is a synced commit, which wears flash memory. */
 #define BOOT_ID_MAX      40
 #define HOLDS_PURGE_MIN  1024 /* minimum number of new `hold` rows before expired ones are purged */
 #define REOPEN_PAUSE     20   /* A failed attempt to reopen is followed by a pause this many times as long. */
@@ -42,13 +43,14 @@ struct sqlite_file {
     ino_t inode;
     /* Number of `hold` rows after the last purge, and an upper bound on the rows added since. */
     uint64_t n_holds, n_new_holds;
-    bool is_in_use;       /* Set by the first load or commit; enables heartbeats. */
-    bool has_heartbeat;   /* This process has reserved its revisions with a heartbeat. */
-    bool is_full;         /* The latest SQLite error was a lack of disk space. */
-    bool is_in_doubt;     /* See sqlite_file_is_in_doubt. */
-    uint64_t reopen_ms;   /* monotonic time before which a read-only file is not reopened */
-    uint64_t revision;    /* starting revision for the registry */
-    uint64_t downtime_ms; /* time from the previous server's last heartbeat to the open; UINT64_MAX if unknown */
+    bool is_in_use;        /* Set by the first load or commit; enables heartbeats. */
+    bool has_heartbeat;    /* This process has reserved its revisions with a heartbeat. */
+    bool is_full;          /* The latest SQLite error was a lack of disk space. */
+    bool is_in_doubt;      /* See sqlite_file_is_in_doubt. */
+    uint64_t heartbeat_ms; /* monotonic time of the last heartbeat that has succeeded */
+    uint64_t reopen_ms;    /* monotonic time before which a read-only file is not reopened */
+    uint64_t revision;     /* starting revision for the registry */
+    uint64_t downtime_ms;  /* for how long no server has run, at least; UINT64_MAX if unknown */
     char boot_id[BOOT_ID_MAX];
 };
 
@@ -88,8 +90,12 @@ static bool apply_heartbeat(const struct sqlite_row *row, bool is_intact, void *
     else
         f->downtime_ms = elapsed_ms(row->fields[SERVER_ALIVE_MS].number, clock_wall_us() / 1000);
     f->revision = (uint64_t)row->fields[SERVER_REVISION].number;
-    if (f->downtime_ms != UINT64_MAX) /* A server that could not write may have issued revisions in the meantime. */
-        f->revision += f->downtime_ms * 1000;
+    if (f->downtime_ms == UINT64_MAX)
+        return false;
+
+    f->revision += f->downtime_ms * 1000; /* A server that could not write may have issued revisions meanwhile. */
+    if (f->database.was_left_open)        /* The server has crashed, perhaps just before its next heartbeat. */
+        f->downtime_ms -= MIN(f->downtime_ms, HEARTBEAT_MS);
     return false;
 }
 
@@ -397,7 +403,14 @@ int sqlite_file_heartbeat(struct sqlite_file *f, uint64_t revision, struct err *
     if (!f->is_in_use)
         return 0;
     int rc = commit_heartbeat(f, revision, e);
-    if (rc == 0)
-        f->has_heartbeat = true;
-    return rc;
+    if (rc != 0)
+        return rc;
+    f->has_heartbeat = true;
+    f->heartbeat_ms = clock_mono_ms();
+    return 0;
+}
+
+bool sqlite_file_needs_heartbeat(const struct sqlite_file *f)
+{
+    return !f->has_heartbeat || clock_mono_ms() - f->heartbeat_ms >= HEARTBEAT_MS || is_moved(f);
 }

@@ -41,5 +41,7 @@ bool sqlite_file_is_in_doubt(const struct sqlite_file *f);
  * have been added. Does nothing before the first load or commit. If the file is read-only, it first tries to reopen it
  * for writing. Returns 0 or an error. */
 int sqlite_file_heartbeat(struct sqlite_file *f, uint64_t revision, struct err *e) MUST_CHECK;
+/* Returns true if the last heartbeat is a minute old, if there is none, or if the next would find the file gone. */
+bool sqlite_file_needs_heartbeat(const struct sqlite_file *f);
 
 #endif

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/array.h"
@@ -71,15 +72,30 @@ static int check_access(const char *path, struct err *e)
                    path, strerror(errno));
 }
 
+/* Returns ERR_IO if the file is missing, and the file system of `directory` could not create `n_files` files. */
+static int check_inodes(const char *directory, const char *path, size_t n_files, struct err *e)
+{
+    struct statvfs fs;
+    if (access(path, F_OK) == 0 || statvfs(directory, &fs) != 0)
+        return 0;
+    bool counts_inodes = fs.f_files > 0;
+    if (counts_inodes && fs.f_favail < n_files)
+        return err_set(e, ERR_IO, "the store is read-only: the disk of %s has no free inodes", directory);
+    return 0;
+}
+
 int sqlite_database_check_writable(const char *path, struct err *e)
 {
     static const char *const suffixes[] = {"", "-wal", "-shm", ".lock"};
-    char name[SQLITE_PATH_MAX];
-    CSTR_COPY(name, path);
-    int rc = check_access(dirname(name), e);
+    char copy[SQLITE_PATH_MAX], name[SQLITE_PATH_MAX];
+    CSTR_COPY(copy, path);
+    const char *directory = dirname(copy);
+    int rc = check_access(directory, e);
     for (size_t i = 0; i < ARRAY_LEN(suffixes) && rc == 0; i++) {
         snprintf(name, sizeof(name), "%s%s", path, suffixes[i]);
         rc = check_access(name, e);
+        if (rc == 0)
+            rc = check_inodes(directory, name, ARRAY_LEN(suffixes), e);
     }
     return rc;
 }
@@ -258,6 +274,7 @@ static int lock_and_inspect(struct sqlite_database *d, const char *path, struct 
     if (rc != 0)
         return rc;
     prior->has_wal = sqlite_has_wal(d->path);
+    d->was_left_open = prior->has_wal;
     prior->has_mark = sqlite_lock_read_mark(d->lock_fd, &prior->mark);
     struct stat st = {0};
     if (!is_new && stat(d->path, &st) != 0)

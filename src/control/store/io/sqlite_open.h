@@ -16,6 +16,7 @@ struct sqlite_database {
     int lock_fd;
     struct sqlite_commit_mark mark; /* the last commit in the file */
     struct sqlite_audit audit;      /* of the file as it was found, before any repair */
+    bool was_left_open;             /* The last server did not close the file. */
     bool is_read_only;
     struct err write_error; /* the reason for is_read_only */
 };
@@ -29,7 +30,8 @@ struct sqlite_database {
 int sqlite_database_open(struct sqlite_database *d, const char *path, uint64_t registry_id, struct err *e) MUST_CHECK;
 /* Closes the file and releases its lock. May be repeated. */
 void sqlite_database_close(struct sqlite_database *d);
-/* Returns ERR_IO, with the reason, if the permissions or the mount prevent writing to the file with this real path. */
+/* Returns ERR_IO, with the reason, if the permissions, the mount or a lack of inodes prevent writing to the file with
+ * this real path. */
 int sqlite_database_check_writable(const char *path, struct err *e) MUST_CHECK;
 /* Repairs an existing file, whatever is lost, and sets *was_damaged. Fails like sqlite_database_open. */
 int sqlite_database_repair(const char *path, bool *was_damaged, struct err *e) MUST_CHECK;

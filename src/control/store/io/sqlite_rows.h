@@ -10,7 +10,7 @@
 struct sqlite_source {
     sqlite3 *db;
     const char *path;           /* file name for error messages */
-    uint64_t downtime_ms;       /* time since the last heartbeat; copied into the loaded records */
+    uint64_t downtime_ms;       /* see store_record.downtime_ms; copied into the loaded records */
     bool has_damaged_instances; /* The audit has reported them, so the load skips them. */
 };
 

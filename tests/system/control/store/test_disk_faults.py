@@ -284,6 +284,7 @@ def test_a_silence_applies_on_a_full_disk_and_says_that_it_is_not_saved():
         assert s.cli("silence").stdout.splitlines()[1].endswith("(not saved)")
 
 
+@pytest.mark.seconds(60)
 def test_failed_sync_does_not_lose_later_writes():
     """A failed sync permanently loses the preceding unsynced writes, such as the liveness timestamp. Later commits must
     not depend on them."""
@@ -324,7 +325,7 @@ def small_disk(tmp_path):
     """A file system of 1 MB that a test may fill."""
     directory = tmp_path / "disk"
     directory.mkdir()
-    if os.geteuid() != 0 or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "rollcall-test", directory],
+    if os.geteuid() != 0 or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m,nr_inodes=100", "rollcall-test", directory],
                                            capture_output=True, check=False).returncode != 0:
         pytest.skip("mounting a tmpfs requires root")
     yield directory
@@ -356,6 +357,21 @@ def test_full_disk(small_disk):
         s.start()
         assert [instance_id(x) for x in call(s, "LIST", "many")] == accepted
         assert s.query_records(NAME, "A") == ["10.0.0.1"]
+
+
+def test_start_without_free_inodes(small_disk):
+    with running(new_server(options={"store.path": f"{small_disk}/registry.db"})) as s:
+        s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")
+        s.stop()
+        fillers = [small_disk / f"filler{n}" for n in range(os.statvfs(small_disk).f_ffree)]
+        for path in fillers:
+            path.touch()
+        s.start()
+        assert s.query_records(NAME, "A") == ["10.0.0.1"]
+        wait_until(lambda: "no free inodes" in s.cli("alerts").stdout)
+        for path in fillers:
+            path.unlink()
+        retry(s, "REGISTER", "web", "10.0.0.2", 80, "ID", "b")
 
 
 def instance_id(item):

@@ -3,6 +3,8 @@
 import contextlib
 import json
 import sqlite3
+import subprocess
+import sys
 
 import pytest
 
@@ -97,6 +99,26 @@ def test_long_downtime_keeps_health_and_tags_until_the_first_result(store_server
         assert s.query_records(NAME, "A") == s.query_records("primary.web.service.local", "A") == ["10.0.0.1"]
         target.delay.set()
         wait_until(lambda: [(r["state"], r["tags"]) for r in rows(s)] == [("critical", [])])
+
+
+@pytest.mark.parametrize("last_heartbeat_s, has_crashed, is_long", [(55, True, False), (200, True, True),
+                                                                    (55, False, True)])
+def test_time_since_the_last_heartbeat_of_a_crashed_server_is_no_downtime(store_server, last_heartbeat_s, has_crashed,
+                                                                          is_long):
+    s = store_server
+    with HttpTarget() as target:
+        spec = f"http://127.0.0.1:{target.port}/ interval=10m fall=3"
+        s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "50s", "CHECK", spec)
+        wait_until(lambda: state(s, "web", "a") == "passing")
+        s.stop()
+        age(s, last_heartbeat_s)
+        if has_crashed:
+            crash = "import os, sqlite3, sys; db = sqlite3.connect(sys.argv[1]); db.execute('VACUUM'); os._exit(0)"
+            subprocess.run([sys.executable, "-c", crash, s.path("registry.db")], check=True)
+        target.status = 500
+        s.start()
+        wait_until(lambda: "500" in check(s, "web", "a")[1])
+        assert check(s, "web", "a")[0] == ("critical" if is_long else "passing")
 
 
 def test_critical_instance_stays_critical(store_server):
