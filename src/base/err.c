@@ -2,10 +2,12 @@
  * single line in the log and in a RESP error reply. */
 #include "base/err.h"
 
+#include <ctype.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/number.h"
 #include "base/text/utf8.h"
 
 static void replace_control_chars(char *text)
@@ -33,6 +35,17 @@ int err_set(struct err *e, int code, const char *fmt, ...)
     replace_control_chars(e->text);
     e->code = code;
     return code;
+}
+
+unsigned err_line(const struct err *e)
+{
+    const char *end = strstr(e->text, ": ");
+    if (end == NULL || memchr(e->text, '"', (size_t)(end - e->text)) != NULL)
+        return 0;
+    const char *digits = end;
+    while (digits > e->text && isdigit((unsigned char)digits[-1]))
+        digits--;
+    return digits > e->text && digits[-1] == ':' ? (unsigned)number_at_start(digits) : 0;
 }
 
 const char *err_string(int code)

@@ -47,6 +47,9 @@ int err_set(struct err *e, int code, const char *fmt, ...) PRINTF_LIKE(3, 4);
 /* Like err_set, with the generic message of `code`. */
 int err_set_code(struct err *e, int code);
 
+/* Returns LINE if the message begins with "FILE:LINE: ", and otherwise 0. */
+unsigned err_line(const struct err *e);
+
 /* Returns the generic message for an error code. Never returns NULL. */
 const char *err_string(int code);
 

@@ -42,11 +42,13 @@ libcli_a_SOURCES = \
 	src/cli/doctor/address.c \
 	src/cli/doctor/agents.c \
 	src/cli/doctor/balance.c \
+	src/cli/doctor/certificates.c \
 	src/cli/doctor/containers.c \
 	src/cli/doctor/dns_query.c \
 	src/cli/doctor/dns_query.h \
 	src/cli/doctor/doctor.c \
 	src/cli/doctor/doctor.h \
+	src/cli/doctor/files.c \
 	src/cli/doctor/host.c \
 	src/cli/doctor/host_files.c \
 	src/cli/doctor/host_files.h \

@@ -8,6 +8,7 @@
 
 #include "base/array.h"
 #include "base/text/ascii.h"
+#include "base/text/host_port.h"
 #include "base/text/number.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
@@ -16,7 +17,7 @@
 #define MEGABYTE           (1024 * 1024)
 #define INTEGER_DIGITS_MAX 17
 #define MEMBER_MAX         1024
-#define WARNING_MAX        (2 * INFO_ITEM_TEXT_MAX + 200)
+#define WARNING_MAX        (2 * INFO_ITEM_TEXT_MAX + 400)
 
 /* ── reading ── */
 
@@ -46,6 +47,35 @@ bool cluster_field_is_listed(const char *name)
 
 /* ── warnings ── */
 
+/* Copies the name of the node at an IP address to `out`, or a placeholder if it is down. Returns `out`. */
+static const char *find_node_name(const char *info, const char *ip, char out[INFO_ITEM_TEXT_MAX])
+{
+    char node[MEMBER_MAX];
+    struct host_port at;
+    for (unsigned i = 0; server_info_row(info, "node", i, node, sizeof(node)); i++)
+        if (host_port_split(info_item_text(node, "address", out), "0", &at) && strcmp(at.host, ip) == 0)
+            return info_item_text(node, "name", out);
+    return strcpy(out, "NAME");
+}
+
+/* A member whose data has gone back in time panics at every start. Replacing it needs the quorum of the others. */
+static void describe_failing_member(const char *info, const char *endpoint, const char *cause, char out[WARNING_MAX])
+{
+    char name[INFO_ITEM_TEXT_MAX];
+    struct host_port at;
+    struct buf text = {0};
+    buf_printf(&text, "etcd %s is not responding (run `sudo systemctl start etcd` on its host", endpoint);
+    if (server_info_number(info, "fresh") == 1 && host_port_split(endpoint, "0", &at)) {
+        find_node_name(info, at.host, name);
+        buf_printf(&text,
+                   "; if it keeps failing, run `sudo rollcall cluster replace %s=%s | ssh %s sudo rollcall cluster "
+                   "join` on another server",
+                   name, at.host, name);
+    }
+    snprintf(out, WARNING_MAX, "%s): %s", buf_cstr(&text), cause);
+    buf_fini(&text);
+}
+
 /* Calls `callback` with at most one warning about an etcd member: it is not responding, has exceeded its quota, or is
  * close to it. */
 static void warn_member(const char *info, const char *member, cluster_warning_fn *callback, void *arg)
@@ -54,8 +84,7 @@ static void warn_member(const char *info, const char *member, cluster_warning_fn
     long long percent = quota_percent(info, member);
     info_item_text(member, "endpoint", name);
     if (info_item_text(member, "failing", failing)[0] != '\0')
-        snprintf(text, sizeof(text), "etcd %s is not responding (run `sudo systemctl start etcd` on its host): %s",
-                 name, failing);
+        describe_failing_member(info, name, failing, text);
     else if (info_item_number(member, "no_space") != 0)
         snprintf(text, sizeof(text),
                  "etcd %s has exceeded its quota and rejects writes; compact it, then run `etcdctl defrag` and "

@@ -224,6 +224,18 @@ void client_settings_reload(struct client_settings *s, struct client_options *o)
     config_free(config);
 }
 
+bool client_settings_are_valid(const struct client_settings *s)
+{
+    struct config *config;
+    struct err e;
+    if (!s->uses_client_conf)
+        return true;
+    if (config_load_client(&s->schema.schema, &config, &e) != 0)
+        return false;
+    config_free(config);
+    return true;
+}
+
 bool client_use_default_socket(struct client_options *o)
 {
     if (strcmp(o->server, CLIENT_DEFAULT_SERVER) != 0 || access(CLIENT_DEFAULT_SOCKET, W_OK) != 0)

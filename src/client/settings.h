@@ -37,6 +37,8 @@ int client_settings_load(struct client_settings *s, struct client_options *o, st
 /* Reads [client] again, so that a long-running client follows a corrected file or a new list of servers. Other copies
  * of `o` become invalid. An invalid file is reported on stderr and changes nothing. */
 void client_settings_reload(struct client_settings *s, struct client_options *o);
+/* After client_settings_load: returns whether that would succeed with the files as they are now. Changes nothing. */
+bool client_settings_are_valid(const struct client_settings *s);
 /* Returns what has selected the servers: a file, "--server", "ROLLCALL_SERVER" or "default". */
 const char *client_settings_server_origin(const struct client_settings *s, const struct client_options *o);
 

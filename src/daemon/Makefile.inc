@@ -6,6 +6,8 @@ libdaemon_a_SOURCES = \
 	src/daemon/confine.c \
 	src/daemon/crashes.c \
 	src/daemon/crashes.h \
+	src/daemon/file_alert.c \
+	src/daemon/file_alert.h \
 	src/daemon/inputs.c \
 	src/daemon/inputs.h \
 	src/daemon/limits.c \

@@ -76,6 +76,7 @@ int server_reload(struct server *s, struct err *e)
     s->shared.may_differ = true; /* The files may now suit shared settings that this node has failed to apply. */
     server_shared_update(s);
     int rc = server_read_and_apply(s, e);
+    s->file_alert.has_failed_reload = rc != 0;
     if (rc == 0) {
         crashes_release_all(s);
         s->pending_reloads++; /* server_reload_tick reports it. */

@@ -84,6 +84,7 @@ static void on_module_event(void *arg, enum module_event event)
     if (event == MODULE_SELF_CHECK) {
         server_shared_self_check(s);
         crashes_self_check(s);
+        file_alert_self_check(s);
         retry_taken_ports(s);
         check_overload(s);
     }
@@ -480,6 +481,7 @@ static int restore_registry(struct server *s, struct err *e)
     rc = modules_start(s, MODULE_STAGE_RESTORED, e);
     if (rc != 0)
         return rc;
+    file_alert_start(s);
     server_shared_update(s);
     if (modules_status(&s->modules).is_syncing)
         answer_db_set_view(s->answer_db, VIEW_NONE); /* SERVFAIL, because clients would cache a premature NXDOMAIN */

@@ -11,6 +11,7 @@
 #include "cluster/io/module.h"
 #include "control/core/core.h"
 #include "daemon/crashes.h"
+#include "daemon/file_alert.h"
 #include "daemon/inputs.h"
 #include "daemon/listen_watch.h"
 #include "daemon/shared.h"
@@ -38,6 +39,7 @@ struct server {
     struct shared_state shared;
     struct server_tokens tokens;
     struct crashes crashes;
+    struct file_alert file_alert;
     struct peer_operators operators;
     struct sockets sockets;
     struct listen_watch listen_watch; /* which addresses of `sockets` the host lacks */

@@ -56,7 +56,7 @@ FAKE(void, etcd_client_free, struct etcd *e)
 
 FAKE(void, etcd_client_check_certificates, struct etcd *e, etcd_certificate_fn *report, void *arg)
 {
-    report(arg, "etcd client certificate", 42);
+    report(arg, "etcd client certificate", "node.pem", 42);
 }
 
 FAKE(struct peers *, peers_new, const struct peers_options *o)
@@ -216,7 +216,7 @@ FAKE(void, alerting_report, struct alerting *a, const struct condition *c)
           c->reason != NULL ? c->reason : "ok");
 }
 
-FAKE(void, alerting_check_certificate, void *arg, const char *subject, uint64_t expiry_us)
+FAKE(void, alerting_check_certificate, void *arg, const char *subject, const char *file, uint64_t expiry_us)
 {
     TRACE(TOPIC_ALERT, "%s expires at %" PRIu64, subject, expiry_us);
 }

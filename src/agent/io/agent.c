@@ -110,6 +110,7 @@ static void before_wait(struct ev_loop *loop, ev_prepare *watcher, int revents)
 {
     struct agent *a = watcher->data;
     checker_run(&a->checker);
+    uplink_set_invalid_file(a->uplink, directory_has_invalid_file(a->directory));
     bool has_news = a->has_new_facts || inventory_has_changed(a->inventory);
     if (!a->has_facts || !has_news)
         return;

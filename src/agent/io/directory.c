@@ -55,6 +55,7 @@ struct directory {
     size_t n_left;           /* files that the last scan has left to the server */
     bool is_same_dir;        /* The server loads this very directory. */
     uint64_t problem_hash;   /* like that of a file */
+    bool has_invalid_file;   /* among those that the last scan has not left to the server */
 };
 
 /* Logs an error unless *problem_hash shows that it was the last one. */
@@ -325,7 +326,8 @@ static void apply(struct directory *d, struct agent_file *file)
 {
     struct err e;
     int rc = 0;
-    if (is_left_to_server(d, file)) {
+    bool is_left = is_left_to_server(d, file);
+    if (is_left) {
         source_remove(d->source, file->name);
         d->n_left++;
     } else {
@@ -341,6 +343,7 @@ static void apply(struct directory *d, struct agent_file *file)
         report(&file->problem_hash, e.text, "the service is served without this check");
     else
         file->problem_hash = 0;
+    d->has_invalid_file |= file->problem_hash != 0 && !is_left;
 }
 
 /* Called at startup for each saved copy. It stays in effect if the scan that follows finds the file invalid. */
@@ -396,6 +399,7 @@ static void apply_all(struct directory *d)
     log_warnings(&warnings);
     buf_fini(&warnings);
     d->n_left = 0;
+    d->has_invalid_file = false;
     source_begin_listing(d->source);
     for (size_t i = 0; i < n; i++)
         apply(d, CONTAINER_OF(found[i], struct agent_file, content));
@@ -447,6 +451,11 @@ void directory_reload(struct directory *d)
 bool directory_has_failed(const struct directory *d)
 {
     return d->problem_hash != 0;
+}
+
+bool directory_has_invalid_file(const struct directory *d)
+{
+    return d->has_invalid_file || directory_has_failed(d);
 }
 
 bool directory_is_shared(const struct directory *d)

@@ -26,6 +26,8 @@ void directory_set_facts(struct directory *d, const struct agent_facts *facts);
 /* Reads the directory again, and repeats all messages about it. */
 void directory_reload(struct directory *d);
 bool directory_has_failed(const struct directory *d); /* Returns whether the last scan could not list it. */
+/* Returns whether it is unreadable or has an invalid file, other than one that the server reports itself. */
+bool directory_has_invalid_file(const struct directory *d);
 /* Returns whether any file is left to the server. */
 bool directory_is_shared(const struct directory *d);
 

@@ -19,6 +19,7 @@
 #include "base/log.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
+#include "control/notify/host_reports.h"
 #include "model/registry/host_name.h"
 #include "platform/sys/thread.h"
 
@@ -30,7 +31,7 @@ struct uplink_inbox {
     struct manifest *manifest; /* NULL if there is no new one */
     unsigned facts_version;    /* on which the latest manifest is based */
     struct lookup_result lookup;
-    bool shares_files, must_reload, must_stop, must_leave;
+    bool has_invalid_file, shares_files, must_reload, must_stop, must_leave;
 };
 
 struct uplink {
@@ -59,6 +60,8 @@ struct uplink {
     /* The host's report. */
     uint64_t connected_ms, report_ms;      /* when the connection was opened; when the report is due again */
     enum lookup_state reported;            /* in the last one */
+    bool has_reported_invalid_file;        /* the same */
+    uint64_t valid_ms;                     /* when all files were last found valid, or 0 */
     char name_holder[IP_ADDRESS_TEXT_MAX]; /* from the last reply, or "" */
     bool is_report_refused;
 };
@@ -72,6 +75,7 @@ static void take_manifest(struct uplink *u)
     u->inbox.manifest = NULL;
     u->taken.facts_version = u->inbox.facts_version;
     u->taken.shares_files = u->inbox.shares_files;
+    u->taken.has_invalid_file = u->inbox.has_invalid_file;
     pthread_mutex_unlock(&u->lock);
     if (m == NULL)
         return;
@@ -185,6 +189,16 @@ static enum lookup_state lookup_to_report(const struct uplink *u)
     return lookup->state;
 }
 
+/* A file that is invalid at startup counts at once, so that a restart does not end its alert. */
+static bool has_lasting_invalid_file(struct uplink *u)
+{
+    if (!u->taken.has_invalid_file && client_settings_are_valid(u->options.settings)) {
+        u->valid_ms = clock_mono_ms();
+        return false;
+    }
+    return u->valid_ms == 0 || clock_mono_ms() - u->valid_ms >= INVALID_FILE_WAIT_MS;
+}
+
 static void log_report_reply(struct uplink *u, const struct reply *r)
 {
     if (r->type == REPLY_ERROR) {
@@ -209,18 +223,22 @@ static int report_host(struct uplink *u, struct err *e)
 {
     struct client *c = &u->server->client;
     enum lookup_state lookup = lookup_to_report(u);
-    if (u->options.host_name == NULL || (lookup == u->reported && clock_mono_ms() < u->report_ms))
+    bool has_invalid_file = has_lasting_invalid_file(u);
+    bool has_changed = lookup != u->reported || has_invalid_file != u->has_reported_invalid_file;
+    if (u->options.host_name == NULL || (!has_changed && clock_mono_ms() < u->report_ms))
         return 0;
     u->reported = lookup;
+    u->has_reported_invalid_file = has_invalid_file;
     u->report_ms = clock_mono_ms() + REPORT_MS;
     if (!client_may_use(c, FEATURE_HOST_REPORTS))
         return 0;
     char address[NODE_NAME_MAX + 1];
     CSTR_COPY_UNTIL(address, u->facts.own.text, ",");
     const char *const argv[] = {"HOSTINFO",      u->leases.manifest->suffix, u->options.host_name, address,
-                                PACKAGE_VERSION, lookup_state_name(lookup)};
+                                PACKAGE_VERSION, lookup_state_name(lookup),  "INVALIDFILE"};
+    bool has_flag = has_invalid_file && client_may_use(c, FEATURE_INVALID_FILE);
     struct reply r;
-    int rc = client_call(c, argv, ARRAY_LEN(argv), &r, e);
+    int rc = client_call(c, argv, has_flag ? ARRAY_LEN(argv) : ARRAY_LEN(argv) - 1, &r, e);
     if (rc != 0)
         return rc;
     log_report_reply(u, &r);
@@ -368,6 +386,13 @@ void uplink_set_lookup(struct uplink *u, struct lookup_result result)
 {
     pthread_mutex_lock(&u->lock);
     u->inbox.lookup = result;
+    pthread_mutex_unlock(&u->lock);
+}
+
+void uplink_set_invalid_file(struct uplink *u, bool is_invalid)
+{
+    pthread_mutex_lock(&u->lock);
+    u->inbox.has_invalid_file = is_invalid;
     pthread_mutex_unlock(&u->lock);
 }
 

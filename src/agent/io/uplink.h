@@ -35,6 +35,8 @@ int uplink_start(const struct uplink_options *o, struct uplink **out, struct err
 void uplink_submit(struct uplink *u, struct manifest *m, bool shares_files);
 /* Hands over the result of a lookup, which is reported after the next renewal. */
 void uplink_set_lookup(struct uplink *u, struct lookup_result result);
+/* Says whether a service file is invalid, which is reported once it has lasted. */
+void uplink_set_invalid_file(struct uplink *u, bool is_invalid);
 /* Reads client.conf, the token and the CA again, and reconnects. */
 void uplink_reload(struct uplink *u);
 /* Ends the thread and frees the uplink. With `must_leave`, first tries to deregister everything. Accepts NULL. */

@@ -3,7 +3,7 @@
 #include "api/resp/resp_backend.h"
 #include "control/notify/host_reports.h"
 
-#define REPORT_ARGC 6
+#define REPORT_ARGC 6 /* without INVALIDFILE */
 
 /* The client's holder is the first argument. */
 static struct reporter reporter_of(const struct command_call *call)
@@ -19,8 +19,8 @@ void command_expect_report(const struct command_call *call)
         host_reports_expect(call->server->host_reports, &from);
 }
 
-/* HOSTINFO <holder> <name> <address> <version> <resolver> | <holder> GONE: replies at once, with the address of another
- * host that has the name, or with null. */
+/* HOSTINFO <holder> <name> <address> <version> <resolver> [INVALIDFILE] | <holder> GONE: replies at once, with the
+ * address of another host that has the name, or with null. */
 enum command_outcome command_hostinfo(struct command_call *call)
 {
     struct host_reports *all = call->server->host_reports;
@@ -32,8 +32,13 @@ enum command_outcome command_hostinfo(struct command_call *call)
         return COMMAND_REPLIED;
     if (all == NULL)
         return command_fail(call, ERR_UNAVAILABLE, "this server keeps no reports of hosts");
-    if (call->argc == REPORT_ARGC) {
-        struct host_report report = {call->argv[2].text, call->argv[3].text, call->argv[4].text, LOOKUP_UNKNOWN};
+    if (call->argc >= REPORT_ARGC) {
+        struct host_report report = {.name = call->argv[2].text,
+                                     .address = call->argv[3].text,
+                                     .version = call->argv[4].text,
+                                     .has_invalid_file = call->argc > REPORT_ARGC};
+        if (report.has_invalid_file && !command_is(&call->argv[REPORT_ARGC], "INVALIDFILE"))
+            return command_bad_arg(call, REPORT_ARGC, "INVALIDFILE");
         if (!lookup_state_parse(call->argv[5].text, &report.lookup))
             return command_bad_arg(call, 5, "fresh, failing, bypassed, off or unknown");
         if (host_reports_put(all, &from, &report, &name_holder, &e) != 0)

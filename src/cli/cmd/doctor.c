@@ -28,6 +28,8 @@ static const struct {
 } checks[] = {
     {"server", doctor_server, false},
     {"etcd", doctor_etcd, false},
+    {"files", doctor_files, false},
+    {"certificate", doctor_certificates, false},
     {"consul", doctor_consul, false},
     {"dns", doctor_dns, true},
     {"nsswitch", doctor_nsswitch, false},

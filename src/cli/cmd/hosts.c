@@ -1,7 +1,6 @@
 /* rollcall hosts: lists the hosts that run an agent, with what each reports on itself. */
 #include "config.h" /* _GNU_SOURCE */
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,16 +16,22 @@ static int by_name_and_address(const void *a, const void *b)
 
 static void write_row(struct screen_table *t, const struct reply *host)
 {
-    char problem[ERR_TEXT_MAX] = "";
-    const char *fault = reply_field_text(host, "resolver_fault", "");
+    struct buf problems = {0};
+    const char *fault = reply_field_text(host, "resolver_fault", NULL);
     const char *holder = reply_field_text(host, "name_holder", NULL);
     if (holder != NULL)
-        snprintf(problem, sizeof(problem), "%s has the same name%s%s", holder, fault[0] != '\0' ? "; " : "", fault);
+        buf_printf(&problems, "%s has the same name", holder);
+    if (fault != NULL)
+        buf_printf(&problems, "%s%s", problems.len > 0 ? "; " : "", fault);
+    if (reply_field_is_true(host, "invalid_file"))
+        buf_printf(&problems, "%sa file is invalid", problems.len > 0 ? "; " : "");
+
     screen_cell(t, reply_field_text(host, "name", "?"));
     screen_cell(t, reply_field_text(host, "address", "?"));
     screen_cell(t, reply_field_text(host, "version", "unknown"));
     screen_cell(t, reply_field_text(host, "resolver", "unknown"));
-    screen_cell(t, holder != NULL ? problem : fault);
+    screen_cell(t, buf_cstr(&problems));
+    buf_fini(&problems);
 }
 
 static void write_table(const struct reply *hosts, struct buf *out)

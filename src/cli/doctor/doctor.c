@@ -24,6 +24,7 @@
 #include "client/cmdline/screen.h"
 
 #define TEXT_MAX    1024
+#define ALERTS_MAX  3
 #define STATE_WIDTH 8
 #define CHECK_WIDTH 11
 #define FILE_INDENT 4 /* additional indentation of the lines to put into a file */
@@ -55,9 +56,7 @@ void doctor_advise(struct doctor *d, const char *snippet)
     buf_fini(&text);
 }
 
-/* Returns true if the server runs with --dev. It is then not managed by systemd, and reads no configuration file by
- * default. */
-static bool is_dev(struct doctor *d)
+bool doctor_is_dev(struct doctor *d)
 {
     return server_info_number(buf_cstr(&d->info), "dev") == 1;
 }
@@ -66,7 +65,7 @@ void doctor_config_path(struct doctor *d, char out[PATH_MAX])
 {
     doctor_info(d, "config_file", out, PATH_MAX);
     if (out[0] == '\0')
-        strcpy(out, is_dev(d) ? "rollcalld.conf" : ROLLCALL_CONFIG);
+        strcpy(out, doctor_is_dev(d) ? "rollcalld.conf" : ROLLCALL_CONFIG);
 }
 
 void doctor_advise_config(struct doctor *d, const char *action)
@@ -76,7 +75,7 @@ void doctor_advise_config(struct doctor *d, const char *action)
     bool has_no_file = is_reported && path[0] == '\0'; /* a new file requires a restart */
     doctor_config_path(d, path);
     buf_printf(&d->advice, "# File: %s\n# Then: ", path);
-    if (is_dev(d))
+    if (doctor_is_dev(d))
         buf_printf(&d->advice, "rollcalld --dev --config %s\n", path);
     else
         buf_printf(&d->advice, "sudo systemctl %s rollcalld\n", has_no_file ? "restart" : action);
@@ -199,6 +198,28 @@ void doctor_report(struct doctor *d, enum doctor_state state, const char *fmt, .
     buf_reset(&d->advice);
     d->n_findings++;
     d->worst = MAX(d->worst, state);
+}
+
+void doctor_repeat_alerts(struct doctor *d, const char *word)
+{
+    struct reply alerts = {.type = REPLY_NULL};
+    unsigned n_found = 0;
+    if (d->info.len > 0)
+        cli_fetch_optional(d->cli, "ALERTS", NULL, &alerts);
+
+    for (size_t i = 0; i < alerts.n; i++) {
+        const struct reply *alert = &alerts.items[i];
+        const char *subject = reply_field_text(alert, "id", "");
+        bool is_about_rollcall = reply_field_text(alert, "service", NULL) == NULL;
+        if (!is_about_rollcall || strstr(subject, word) == NULL || ++n_found > ALERTS_MAX)
+            continue;
+        bool is_critical = strcmp(reply_field_text(alert, "severity", ""), "critical") == 0;
+        doctor_report(d, is_critical ? DOCTOR_ERROR : DOCTOR_WARNING, "%s: %s", subject,
+                      reply_field_text(alert, "reason", "?"));
+    }
+    if (n_found > ALERTS_MAX)
+        doctor_report(d, DOCTOR_WARNING, "`rollcall alerts` shows %u more", n_found - ALERTS_MAX);
+    reply_fini(&alerts);
 }
 
 bool doctor_info(struct doctor *d, const char *name, char *out, size_t cap)

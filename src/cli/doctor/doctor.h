@@ -77,6 +77,8 @@ void doctor_advise_allow(struct doctor *d, const char *section, const char *othe
 /* Prints a finding of the running check with the accumulated advice, then clears the advice. Also counts the finding
  * and raises d->worst to its state. */
 void doctor_report(struct doctor *d, enum doctor_state state, const char *fmt, ...) PRINTF_LIKE(3, 4);
+/* Reports the first few alerts about rollcall itself that have `word` in their subject. A critical one is an error. */
+void doctor_repeat_alerts(struct doctor *d, const char *word);
 
 /* ── helpers for the checks ── */
 
@@ -92,6 +94,11 @@ void doctor_safe_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX]
 /* Returns true if the C library searches the service domain, so that short names such as "web" resolve. */
 bool doctor_searches_services(const struct doctor *d);
 
+/* Connects, and appends the reply to INFO. Leaves the connection for the caller to close. Returns 0 or an error. */
+int doctor_fetch_info(struct client *c, struct buf *out, struct err *e) MUST_CHECK;
+/* Returns true if the server runs with --dev. It is then not managed by systemd, and reads no configuration file by
+ * default. */
+bool doctor_is_dev(struct doctor *d);
 /* Copies a field of the server's INFO, like server_info_field. */
 bool doctor_info(struct doctor *d, const char *name, char *out, size_t cap);
 /* Returns true if access(2) permits `mode` for a system file under --root. */
@@ -140,16 +147,18 @@ void doctor_server(struct doctor *d);
 void doctor_dns(struct doctor *d);
 /* Checks the set-up of `rollcall resolver enable`, if the host has one. */
 void doctor_local_resolver(struct doctor *d);
-void doctor_consul(struct doctor *d);     /* warns of a stalled import, and of hosts that contend for an ID */
-void doctor_address(struct doctor *d);    /* suggests a better address than one that was kept at an upgrade */
-void doctor_agents(struct doctor *d);     /* says what the agents report on their hosts */
-void doctor_services(struct doctor *d);   /* says why services fail or are hidden, and how URLs must spell them */
-void doctor_etcd(struct doctor *d);       /* reports the etcd status seen by the server */
-void doctor_nsswitch(struct doctor *d);   /* checks that nsswitch.conf lets lookups reach DNS; sets uses_resolved */
-void doctor_hosts(struct doctor *d);      /* checks that /etc/hosts does not override the service name */
-void doctor_resolv(struct doctor *d);     /* checks that the host's name servers resolve the service domain */
-void doctor_nscd(struct doctor *d);       /* warns and sets uses_nscd if nscd caches host lookups */
-void doctor_forwarding(struct doctor *d); /* checks forwarding if rollcalld is the host's only name server */
+void doctor_files(struct doctor *d); /* has this host's programs test their files, and repeats alerts about files */
+void doctor_certificates(struct doctor *d); /* says which certificates need a renewal */
+void doctor_consul(struct doctor *d);       /* warns of a stalled import, and of hosts that contend for an ID */
+void doctor_address(struct doctor *d);      /* suggests a better address than one that was kept at an upgrade */
+void doctor_agents(struct doctor *d);       /* says what the agents report on their hosts */
+void doctor_services(struct doctor *d);     /* says why services fail or are hidden, and how URLs must spell them */
+void doctor_etcd(struct doctor *d);         /* reports the etcd status seen by the server */
+void doctor_nsswitch(struct doctor *d);     /* checks that nsswitch.conf lets lookups reach DNS; sets uses_resolved */
+void doctor_hosts(struct doctor *d);        /* checks that /etc/hosts does not override the service name */
+void doctor_resolv(struct doctor *d);       /* checks that the host's name servers resolve the service domain */
+void doctor_nscd(struct doctor *d);         /* warns and sets uses_nscd if nscd caches host lookups */
+void doctor_forwarding(struct doctor *d);   /* checks forwarding if rollcalld is the host's only name server */
 void doctor_search(struct doctor *d);     /* checks the search domains, and the per-link domains of systemd-resolved */
 void doctor_containers(struct doctor *d); /* checks the name servers that Docker and Podman give to containers */
 void doctor_lookup(struct doctor *d);     /* compares getaddrinfo with the server's response; sets is_name_resolved */

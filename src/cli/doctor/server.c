@@ -144,8 +144,7 @@ static void choose_service(struct doctor *d, struct client *c)
     reply_fini(&list);
 }
 
-/* Connects, and appends the reply to INFO. Leaves the connection for the caller to close. Returns 0 or an error. */
-static int fetch_info(struct client *c, struct buf *out, struct err *e)
+int doctor_fetch_info(struct client *c, struct buf *out, struct err *e)
 {
     int rc = client_open(c, e);
     if (rc != 0)
@@ -168,7 +167,7 @@ int doctor_find_server(struct doctor *d, struct err *e)
     int rc = 0;
     bool is_connected = false;
     if (d->address[0] == '\0') { /* not set by --dns */
-        rc = fetch_info(&c, &d->info, e);
+        rc = doctor_fetch_info(&c, &d->info, e);
         is_connected = rc == 0;
     }
     choose_domain(d);
@@ -194,7 +193,7 @@ static bool find_node(const struct doctor *d, const char *item, struct snippet_s
     options.server = info_item_text(item, "address", address);
     client_init(&c, &options);
     if (info_item_number(item, "live")) {
-        if (fetch_info(&c, &node.info, &e) == 0)
+        if (doctor_fetch_info(&c, &node.info, &e) == 0)
             choose_address(&node, &c);
     }
     client_close(&c);

@@ -3,11 +3,11 @@
 ca_key=$state/ca-key.pem           # the CA that signs
 next_ca_key=$state/ca-key.next.pem # the CA that `ca add` has created
 ca_days=7300
-certificate_days=1095
+certificate_days='' # By default, a certificate expires with its CA.
 member_common_name=rollcall-etcd-member
 new_key=(-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes)
 
-# certify COMMON_NAME DAYS EXTENSIONS SIGNER_OPTION...: prints a new key and its certificate.
+# certify COMMON_NAME EXPIRY EXTENSIONS SIGNER_OPTION...: prints a new key and its certificate. EXPIRY is for date(1).
 #
 # It is valid from a day ago, because a new host's clock may be behind, or be set to local time. Before OpenSSL 3.4,
 # only `openssl ca` can do that, and it needs a database.
@@ -32,12 +32,12 @@ END
     : >"$tmp/index"
     quietly openssl req "${new_key[@]}" -subj "/CN=$1" -keyout "$tmp/new.key" -out "$tmp/new.csr"
     quietly openssl ca -batch -notext -config "$tmp/ca.conf" -in "$tmp/new.csr" -out "$tmp/new.pem" \
-        -startdate "$(date -u -d '1 day ago' +%Y%m%d%H%M%SZ)" -days "$2" "${@:4}"
+        -startdate "$(date -u -d '1 day ago' +%Y%m%d%H%M%SZ)" -enddate "$(date -u -d "$2" +%Y%m%d%H%M%SZ)" "${@:4}"
     cat "$tmp/new.key" "$tmp/new.pem"
 }
 
 create_ca() { # FILE
-    certify "rollcall CA $(openssl rand -hex 4)" $ca_days "basicConstraints = critical,CA:TRUE
+    certify "rollcall CA $(openssl rand -hex 4)" "$ca_days days" "basicConstraints = critical,CA:TRUE
 keyUsage = critical,keyCertSign" -selfsign -keyfile "$tmp/new.key" | put "$1" 600
 }
 
@@ -63,7 +63,9 @@ check_own_certificate() {
 
 # issue SIGNER COMMON_NAME NAME ADDRESS: prints a new key and its certificate.
 issue() {
-    certify "$2" "$certificate_days" "basicConstraints = critical,CA:FALSE
+    local expiry="$certificate_days days"
+    [ -n "$certificate_days" ] || expiry=@$(expiry_of "$1")
+    certify "$2" "$expiry" "basicConstraints = critical,CA:FALSE
 keyUsage = critical,digitalSignature
 extendedKeyUsage = serverAuth,clientAuth
 subjectAltName = IP:$4,IP:127.0.0.1,DNS:$3,DNS:localhost" -cert "$1" -keyfile "$1"

@@ -680,8 +680,12 @@ command_replace() {
     parse_host "${operands[0]}"
     check_invitation_output
     begin_on_server
+    if [ "$target" = "$name" ]; then
+        [ ! -e "$ca_key" ] || say "Another server needs the CA key for this. To pass it on, run here:
+    sudo rollcall cluster renew --with-ca-key NAME | ssh NAME sudo rollcall cluster join"
+        fail "a server cannot replace itself; run the command on another one"
+    fi
     need_ca_key
-    [ "$target" != "$name" ] || fail "a server cannot replace itself; run the command on another one"
     check_role_is_kept server
     check_address_is_free
     find_host "$target"

@@ -29,7 +29,7 @@ options:
       --write SERVICES          invite, replace: the services that the host may register, such as 'web,api-*'
       --read SERVICES           invite, replace: further services that the host may list and watch
       --with-ca-key             invite, replace, renew: give the server a copy of the CA key
-      --days N                  init, invite, replace, renew: lifetime of the certificates (default: $certificate_days)
+      --days N                  init, invite, replace, renew: lifetime of the certificates (default: that of the CA)
       --resolver                init, join, refresh: also run rollcall resolver enable
       --verify NAME             with --resolver: a name that must still resolve; repeatable
       --purge                   remove: also delete the permanent instances, overrides and silences of the host

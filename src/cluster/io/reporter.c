@@ -150,7 +150,8 @@ static void check_members(struct local_node *n)
         has_working |= member.n_failures == 0;
         if (member.n_failures < 2) /* A single poll may have met a restart. */
             continue;
-        snprintf(reason, sizeof(reason), "%s does not respond, so another failure may cost the quorum: %.200s",
+        snprintf(reason, sizeof(reason),
+                 "%s does not respond, so another failure may cost the quorum (see `rollcall doctor`): %.200s",
                  member.endpoint, member.error);
         condition.reason = reason;
     }

@@ -264,7 +264,13 @@ void alert_tracker_condition(struct alert_tracker *tracker, const struct conditi
     } else if (c->is_removed) {
         update.event.kind = ALERT_REMOVED;
     }
-    struct alert *alert = update_alert(tracker, alerts_find(&tracker->alerts, NULL, c->subject), &update);
+
+    struct alert *alert = alerts_find(&tracker->alerts, NULL, c->subject);
+    if (c->reason != NULL && is_raised(alert) && c->severity > alert->severity) {
+        alert->severity = c->severity;
+        update.has_new_cause = true;
+    }
+    alert = update_alert(tracker, alert, &update);
     /* A restored alert has no reason if that was delivered before the restart. */
     if (c->reason != NULL && (c->updates_reason || alert->newest->event.reason[0] == '\0'))
         set_reason(&tracker->alerts, alert, c->reason);

@@ -115,7 +115,8 @@ struct condition {
     uint64_t excluded;    /* mask of the notifiers through which another node reports the condition */
     const char *reason;   /* description of the fault, or NULL if the component is healthy */
 };
-/* Raises or resolves the alert for a server component. Reporting the same state again has no effect. */
+/* Raises or resolves the alert for a server component. Reporting the same state again has no effect, but a higher
+ * severity is a new event. */
 void alert_tracker_condition(struct alert_tracker *tracker, const struct condition *c, uint64_t wall_us);
 
 /* Returns the oldest event in the history whose number is above `after`, or NULL. The pointer is valid until the next

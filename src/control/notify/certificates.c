@@ -5,10 +5,13 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 
-#define DAY_US            (INT64_C(24) * 3600 * 1000000)
-#define EXPIRY_WARNING_US (30 * DAY_US)
+#define DAY_US             (INT64_C(24) * 3600 * 1000000)
+#define EXPIRY_WARNING_US  (30 * DAY_US)
+#define EXPIRY_CRITICAL_US (7 * DAY_US)
+#define CLUSTER_DIR        ROLLCALL_CONFIG_DIR "/cluster/"
 
 static bool expires_soon(const struct certificate *c, uint64_t wall_us)
 {
@@ -34,7 +37,25 @@ void certificates_begin_round(struct certificates *all)
         all->items[i].is_reported = false;
 }
 
-void certificates_report(struct certificates *all, const char *name, uint64_t expiry_us, uint64_t wall_us)
+static void write_remedy(const struct certificates *all, const char *file, uint64_t wall_us, char out[ERR_TEXT_MAX])
+{
+    bool is_of_cluster = file != NULL ? ascii_has_prefix(file, CLUSTER_DIR) : all->cluster_ca_expiry_us != 0;
+    const char *host = file != NULL ? all->node : "NAME";
+    if (is_of_cluster && wall_us + EXPIRY_WARNING_US > all->cluster_ca_expiry_us)
+        snprintf(out, ERR_TEXT_MAX, "replace the cluster's CA; start on a server with `sudo rollcall cluster ca add`");
+    else if (is_of_cluster)
+        snprintf(out, ERR_TEXT_MAX,
+                 "on the server that has the CA key, run `sudo rollcall cluster renew %.50s | ssh %.50s sudo rollcall "
+                 "cluster join`%s",
+                 host, host, file != NULL ? "" : " for that member's host");
+    else if (file != NULL)
+        snprintf(out, ERR_TEXT_MAX, "replace %.160s, and reload rollcalld", file);
+    else
+        snprintf(out, ERR_TEXT_MAX, "renew it on that member's host");
+}
+
+void certificates_report(struct certificates *all, const char *name, const char *file, uint64_t expiry_us,
+                         uint64_t wall_us)
 {
     if (expiry_us == 0)
         return;
@@ -43,9 +64,15 @@ void certificates_report(struct certificates *all, const char *name, uint64_t ex
         return;
     c->expiry_us = expiry_us;
     c->is_reported = true;
-    char reason[64], date[CLOCK_TEXT_MAX];
-    snprintf(reason, sizeof(reason), "expires at %s", clock_format(expiry_us, CLOCK_ISO, date));
-    struct condition condition = {.subject = c->name, .severity = SEVERITY_WARNING};
+    if (cstr_equal(file, CLUSTER_DIR "ca.pem"))
+        all->cluster_ca_expiry_us = expiry_us;
+
+    char reason[2 * ERR_TEXT_MAX], remedy[ERR_TEXT_MAX], date[CLOCK_TEXT_MAX];
+    write_remedy(all, file, wall_us, remedy);
+    snprintf(reason, sizeof(reason), "expires at %s; %s", clock_format(expiry_us, CLOCK_ISO, date), remedy);
+    bool is_last_week = wall_us + EXPIRY_CRITICAL_US > expiry_us;
+    struct condition condition = {
+        .subject = c->name, .severity = is_last_week ? SEVERITY_CRITICAL : SEVERITY_WARNING, .updates_reason = true};
     if (expires_soon(c, wall_us))
         condition.reason = reason;
     all->report(all->arg, &condition);

@@ -21,14 +21,21 @@ struct certificate {
 struct certificates {
     void (*report)(void *arg, const struct condition *c); /* raises or resolves an alert */
     void *arg;
+    const char *node;              /* this node's name */
+    uint64_t cluster_ca_expiry_us; /* of the CA of `rollcall cluster`, or 0 if none has been reported */
     struct certificate items[CERTIFICATES_MAX];
     size_t n;
 };
 
 void certificates_begin_round(struct certificates *all);
 /* Records the expiry of a certificate. Raises its alert if that is less than 30 days away, and resolves it otherwise.
- * Ignores an `expiry_us` of 0, which stands for no certificate. May also be called between rounds. */
-void certificates_report(struct certificates *all, const char *name, uint64_t expiry_us, uint64_t wall_us);
+ * The alert is critical in the last week. May also be called between rounds.
+ *
+ * file       has the certificate, and determines the remedy; NULL for that of an etcd member. Report a CA before the
+ *            certificates that it has issued.
+ * expiry_us  0 stands for no certificate, and is ignored */
+void certificates_report(struct certificates *all, const char *name, const char *file, uint64_t expiry_us,
+                         uint64_t wall_us);
 /* Removes the certificates that were not reported in this round, and resolves their alerts. */
 void certificates_end_round(struct certificates *all);
 /* Returns the number of certificates that expire within 30 days, or have expired. */

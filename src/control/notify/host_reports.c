@@ -1,7 +1,8 @@
 /* An agent repeats its report, so a lost write or a wrong deletion heals by itself. A saved report is one line:
  *
- *     TOKEN NAME ADDRESS VERSION LOOKUP FAULT_S RIVAL_S PRESENT_UNTIL_S
+ *     TOKEN NAME ADDRESS VERSION LOOKUP FAULT_S RIVAL_S PRESENT_UNTIL_S HAS_INVALID_FILE
  *
+ * Release 2.1 ignores the last field, and omits it.
  * It names no node and no time of hearing, so neither a repetition nor a move to another node changes it. */
 #include "control/notify/host_reports.h"
 
@@ -35,6 +36,7 @@
 #define SINGLE_MAX     10 /* The lookups of more hosts than this are one alert. */
 #define RAISED_MAX     30 /* No further name raises an alert. */
 #define SHARED_SUBJECT "resolvers"
+#define FILES_SUBJECT  "configuration of hosts"
 
 struct saved_report {
     char token[WORD_MAX + 1], name[WORD_MAX + 1], address[WORD_MAX + 1], version[WORD_MAX + 1];
@@ -43,6 +45,7 @@ struct saved_report {
     uint64_t rival_s; /* Unix time since which another host has had the name, or 0. */
     /* In a cluster, only instances show the other nodes that an agent runs. One without any counts until this time. */
     uint64_t present_until_s;
+    bool has_invalid_file;
 };
 
 /* Times are monotonic. */
@@ -206,9 +209,9 @@ static bool has_lasting_rival(const struct host_reports *all, const struct repor
 
 static size_t format_value(const struct saved_report *s, char out[VALUE_MAX])
 {
-    return (size_t)snprintf(out, VALUE_MAX, "%s %s %s %s %s %" PRIu64 " %" PRIu64 " %" PRIu64 "\n", s->token, s->name,
-                            s->address, s->version, lookup_state_name(s->lookup), s->fault_s, s->rival_s,
-                            s->present_until_s);
+    return (size_t)snprintf(out, VALUE_MAX, "%s %s %s %s %s %" PRIu64 " %" PRIu64 " %" PRIu64 " %d\n", s->token,
+                            s->name, s->address, s->version, lookup_state_name(s->lookup), s->fault_s, s->rival_s,
+                            s->present_until_s, s->has_invalid_file);
 }
 
 static void save(const struct host_reports *all, const struct report_record *h, const char *value, size_t len)
@@ -239,12 +242,13 @@ static void delete_record(struct host_reports *all, struct report_record *h)
 
 static bool parse_value(const char *value, size_t len, struct saved_report *out)
 {
-    char line[VALUE_MAX], lookup[WORD_MAX + 1];
+    char line[VALUE_MAX], lookup[WORD_MAX + 1], flag = '0';
     _Static_assert(WORD_MAX == 63, "the formats here and in host_reports_load have this width");
     CSTR_COPY_N(line, value, len);
-    int n = sscanf(line, "%63s %63s %63s %63s %63s %" SCNu64 " %" SCNu64 " %" SCNu64, out->token, out->name,
-                   out->address, out->version, lookup, &out->fault_s, &out->rival_s, &out->present_until_s);
-    return n == 8 && lookup_state_parse(lookup, &out->lookup);
+    int n = sscanf(line, "%63s %63s %63s %63s %63s %" SCNu64 " %" SCNu64 " %" SCNu64 " %c", out->token, out->name,
+                   out->address, out->version, lookup, &out->fault_s, &out->rival_s, &out->present_until_s, &flag);
+    out->has_invalid_file = flag == '1';
+    return n >= 8 && lookup_state_parse(lookup, &out->lookup);
 }
 
 void host_reports_load(struct host_reports *all, const char *key, const char *value, size_t len)
@@ -289,6 +293,7 @@ static struct saved_report merge(const struct host_reports *all, const struct re
     CSTR_COPY(next.name, report->name);
     CSTR_COPY(next.address, report->address);
     CSTR_COPY(next.version, report->version);
+    next.has_invalid_file = report->has_invalid_file;
     if (report->lookup != LOOKUP_UNKNOWN)
         next.lookup = report->lookup;
     if (lookup_state_fault(next.lookup) == NULL)
@@ -472,6 +477,31 @@ static void judge_single_fault(struct host_reports *all, const struct report_rec
     keep_alert(all, h, subject, reason);
 }
 
+/* All hosts share one alert, because they usually get their files from one source. */
+static void judge_files(struct host_reports *all)
+{
+    char reason[ERR_TEXT_MAX], others[64] = "";
+    const struct report_record *first = NULL;
+    uint32_t n_hosts = 0;
+    bool is_raised = has_alert(all, FILES_SUBJECT);
+    MAP_FOR_EACH (const struct report_record, h, &all->records, node) {
+        if (!h->saved.has_invalid_file || !(is_raised ? may_be_present(all, h) : is_present(all, h)))
+            continue;
+        n_hosts++;
+        if (first == NULL || strcmp(h->saved.name, first->saved.name) < 0)
+            first = h;
+    }
+    if (first == NULL)
+        return;
+
+    if (n_hosts > 1)
+        snprintf(others, sizeof(others), "; `rollcall hosts` shows %u more", n_hosts - 1);
+    snprintf(reason, sizeof(reason),
+             "the agent on %.50s at %.45s has an invalid file; run `sudo rollcall doctor` there%s", first->saved.name,
+             first->saved.address, others);
+    keep_alert(all, first, FILES_SUBJECT, reason);
+}
+
 static void judge(struct host_reports *all, bool is_leader)
 {
     struct lookup_counts counts = {.n_hosts = 0};
@@ -494,6 +524,7 @@ static void judge(struct host_reports *all, bool is_leader)
             if (has_lasting_fault(all, h) && may_be_present(all, h))
                 judge_single_fault(all, h);
     }
+    judge_files(all);
     end_other_alerts(all);
 }
 
@@ -551,7 +582,7 @@ void host_reports_each(const struct host_reports *all, listed_host_fn *visit, vo
             continue;
         const struct saved_report *s = &h->saved;
         const struct listed_host host = {.from = {s->token, h->host, h->holder},
-                                         .report = {s->name, s->address, s->version, s->lookup},
+                                         .report = {s->name, s->address, s->version, s->lookup, s->has_invalid_file},
                                          .name_holder = name_holder_of(all, h)};
         visit(arg, &host);
     }

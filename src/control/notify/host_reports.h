@@ -13,8 +13,9 @@
 #include "control/notify/alert_event.h"
 #include "dns/host_lookup.h"
 
-#define HOST_REPORT_KEY  "all/host/" /* + HOST/HOLDER */
-#define HOST_REPORTS_MAX 65536       /* One token may have half of what the others leave. */
+#define HOST_REPORT_KEY      "all/host/" /* + HOST/HOLDER */
+#define HOST_REPORTS_MAX     65536       /* One token may have half of what the others leave. */
+#define INVALID_FILE_WAIT_MS 15000 /* A server or an agent keeps quiet about a file that is invalid for less time. */
 
 /* An agent, as the server knows it. */
 struct reporter {
@@ -27,6 +28,7 @@ struct reporter {
 struct host_report {
     const char *name, *address, *version;
     enum lookup_state lookup;
+    bool has_invalid_file; /* a service file, or client.conf */
 };
 
 struct host_reports_deps {

@@ -19,6 +19,7 @@ struct static_file {
     struct service_file content; /* the last valid contents */
     bool is_bad;                 /* the file was unreadable or invalid in the latest scan */
     size_t n_rejected;           /* instances that could not be added to the registry */
+    unsigned error_line;         /* of the error behind is_bad or n_rejected, or 0 if it has none */
     bool is_deleted;             /* the file was deleted, but applied rows may still point to it */
 };
 
@@ -146,10 +147,11 @@ bool static_set_put(struct static_set *p, const char *name, uint64_t hash, struc
     return is_new;
 }
 
-void static_set_invalidate(struct static_set *p, const char *name, uint64_t hash)
+void static_set_invalidate(struct static_set *p, const char *name, uint64_t hash, unsigned line)
 {
     struct static_file *f = file_find_or_create(p, name);
     f->hash = hash;
+    f->error_line = line;
     f->is_bad = true;
     f->is_deleted = false;
 }
@@ -211,6 +213,18 @@ static void free_deleted_files(struct static_set *p)
     p->n_files = n;
 }
 
+static bool has_error(const struct static_file *f)
+{
+    return !f->is_deleted && (f->is_bad || f->n_rejected > 0);
+}
+
+static void reject_row(const struct static_row *row)
+{
+    if (!has_error(row->file))
+        row->file->error_line = row->item.line;
+    row->file->n_rejected++;
+}
+
 void static_set_counts(const struct static_set *p, struct static_counts *out)
 {
     *out = (struct static_counts){.instances = p->n_rows};
@@ -219,9 +233,20 @@ void static_set_counts(const struct static_set *p, struct static_counts *out)
         if (f->is_deleted)
             continue;
         out->files++;
-        if (f->is_bad || f->n_rejected > 0)
+        if (has_error(f))
             out->files_bad++;
     }
+}
+
+const char *static_set_first_bad(const struct static_set *p, unsigned *line)
+{
+    for (size_t i = 0; i < p->n_files; i++) {
+        if (has_error(p->files[i])) {
+            *line = p->files[i]->error_line;
+            return p->files[i]->name;
+        }
+    }
+    return NULL;
 }
 
 /* ── desired state ── */
@@ -263,7 +288,7 @@ static void collect(struct static_set *p, const struct static_sink *sink)
     size_t n_kept = 0;
     for (size_t i = 0; i < n; i++) {
         if (n_kept > 0 && service_file_compare(&rows[n_kept - 1].item, &rows[i].item) == 0) {
-            rows[i].file->n_rejected++;
+            reject_row(&rows[i]);
             report_duplicate(&rows[n_kept - 1], &rows[i], sink);
         } else {
             rows[n_kept++] = rows[i];
@@ -350,7 +375,7 @@ static bool add_row(struct static_set *p, struct static_row *row, const struct s
     int rc = sink->add(sink->arg, &row->item, row->file->name, &cause);
     row->is_done = rc == 0;
     if (rc != 0 && p->pass == PASS_RETRY) {
-        row->file->n_rejected++;
+        reject_row(row);
         err_set(&e, rc, "%.80s:%u: %s", row->file->name, row->item.line, cause.text);
         sink->report(sink->arg, e.text);
     }

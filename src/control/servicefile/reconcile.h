@@ -41,8 +41,8 @@ void static_set_free(struct static_set *p); /* accepts NULL */
 bool static_set_is_unchanged(const struct static_set *p, const char *name, uint64_t hash);
 /* Sets a file's contents, and takes ownership of them. Returns whether the file is new. */
 bool static_set_put(struct static_set *p, const char *name, uint64_t hash, struct service_file *content);
-/* Marks a file as unreadable or invalid, and keeps its last valid contents. */
-void static_set_invalidate(struct static_set *p, const char *name, uint64_t hash);
+/* Marks a file as unreadable or invalid, and keeps its last valid contents. `line` is that of the error, or 0. */
+void static_set_invalidate(struct static_set *p, const char *name, uint64_t hash, unsigned line);
 /* Returns the number of instances in the file's last valid contents. */
 size_t static_set_n_defined(const struct static_set *p, const char *name);
 /* Returns whether the file's last valid contents have an instance, or a check for another file. */
@@ -62,5 +62,7 @@ bool static_set_step(struct static_set *p, const struct static_sink *sink);
 /* After the last step, records which instances have been applied, and frees the plan. */
 void static_set_finish(struct static_set *p);
 void static_set_counts(const struct static_set *p, struct static_counts *out);
+/* Returns the name of the first bad file, or NULL. Sets *line to that of its error, or to 0 if it has none. */
+const char *static_set_first_bad(const struct static_set *p, unsigned *line);
 
 #endif

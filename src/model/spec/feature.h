@@ -13,7 +13,8 @@
 #define FEATURE_LEVEL_1_2 2
 #define FEATURE_LEVEL_2_0 3
 #define FEATURE_LEVEL_2_1 4
-#define FEATURE_LEVEL_OWN FEATURE_LEVEL_2_1
+#define FEATURE_LEVEL_2_2 5
+#define FEATURE_LEVEL_OWN FEATURE_LEVEL_2_2
 
 /* The oldest release that this one works beside. */
 #define FEATURE_LEVEL_OLDEST   FEATURE_LEVEL_1_2
@@ -43,6 +44,8 @@ enum feature {
     FEATURE_HOST_REPORTS = FEATURE_LEVEL_2_1,
     /* TOKEN GRANT. */
     FEATURE_GRANT = FEATURE_LEVEL_2_1,
+    /* INVALIDFILE in HOSTINFO. */
+    FEATURE_INVALID_FILE = FEATURE_LEVEL_2_2,
 };
 
 #endif

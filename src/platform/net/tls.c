@@ -295,6 +295,16 @@ static uint64_t chain_expiry_us(const STACK_OF(X509) * chain)
     return expiry_us;
 }
 
+const char *tls_cert_path(const struct tls *t)
+{
+    return t->files[FILE_CERT].path;
+}
+
+const char *tls_ca_path(const struct tls *t)
+{
+    return t->files[FILE_CA].path;
+}
+
 uint64_t tls_expiry_us(const struct tls *t)
 {
     STACK_OF(X509) *chain = NULL;

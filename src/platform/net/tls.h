@@ -37,6 +37,8 @@ void tls_accept_old_servers(void *ssl_ctx, bool is_insecure);
 /* Reloads the files if they have changed, as tls_open does. If they are invalid, the previous contents stay in use. */
 void tls_refresh(struct tls *t);
 
+const char *tls_cert_path(const struct tls *t); /* Returns tls_files.cert. */
+const char *tls_ca_path(const struct tls *t);   /* Returns tls_files.ca. */
 /* Returns when the first certificate of the own chain of `t` expires, in microseconds since the Unix epoch, or 0 if it
  * has none. */
 uint64_t tls_expiry_us(const struct tls *t);

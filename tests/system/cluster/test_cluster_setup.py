@@ -266,6 +266,61 @@ def test_init_names_all_missing_packages(boot):
     assert error.endswith("run: sudo apt-get install jq etcd-server etcd-client\n")
 
 
+def finding(host, check):
+    return next((f for f in json.loads(host.attempt("rollcall doctor --json").stdout) if f["check"] == check), None)
+
+
+def test_certificates_last_as_long_as_the_ca(boot):
+    a, b = boot("a", "b")
+    a.run("rollcall cluster init --days 1095")
+    b.join(a, f"invite --server b={b.address} --days 20")
+    alerts = wait_until(lambda: [alert for alert in json.loads(b.run("rollcall alerts --json").stdout)
+                                 if alert["id"] == "registry certificate of node b"])
+    assert "`sudo rollcall cluster renew b | ssh b sudo rollcall cluster join`" in alerts[0]["reason"]
+
+    findings = json.loads(a.attempt("rollcall doctor --json").stdout)
+    commands, = (f["advice"].splitlines() for f in findings if f["check"] == "certificate" and "advice" in f)
+    assert sorted(commands) == ["sudo rollcall cluster renew",
+                                "sudo rollcall cluster renew b | ssh b sudo rollcall cluster join"]
+    a.run("rollcall cluster renew")
+    b.join(a, "renew b")
+    wait_until(lambda: finding(a, "certificate") is None)
+    for host in a, b:
+        ends = host.run(f"for file in ca node member; do openssl x509 -in {a.state}/$file.pem -noout -enddate; done")
+        assert len(set(ends.stdout.splitlines())) == 1
+
+
+def test_an_expiring_ca_is_not_answered_with_a_renewal(boot):
+    [a] = boot("a")
+    a.run(f"""mkdir {a.state}; cd {a.state}
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 20 -subj /CN=old -keyout - >/run/ca
+        install -m 600 /run/ca ca-key.pem; rollcall cluster init""")
+    alerts = wait_until(lambda: json.loads(a.run("rollcall alerts --json").stdout))
+    assert all("cluster ca add" in alert["reason"] for alert in alerts)
+
+
+def test_a_member_that_has_gone_back_in_time_is_replaced_as_doctor_says(boot):
+    a, b, c = boot("a", "b", "c")
+    create_servers(a, b, c)
+    a.run("rollcall cluster refresh")
+    b.run("systemctl stop etcd; cp -a /var/lib/etcd/rollcall /run/snapshot; systemctl start etcd")
+    wait_until(lambda: b.attempt("rollcall cluster etcdctl put later yes").returncode == 0)
+    b.run("systemctl stop etcd; rm -r /var/lib/etcd/rollcall; mv /run/snapshot /var/lib/etcd/rollcall")
+    b.run("systemctl start etcd")
+
+    def advice():
+        return re.search(r"`sudo rollcall cluster (replace b=\S+) \| ssh b ", finding(a, "etcd")["message"])
+    b.join(a, wait_until(advice)[1])
+    a.wait_for_servers("a", "b", "c")
+    assert "yes" in b.run("rollcall cluster etcdctl get later").stdout
+    assert "--with-ca-key" in a.refusal(f"rollcall cluster replace a={a.address}")
+
+    for host in b, c:
+        host.run("systemctl stop etcd")
+    wait_until(lambda: finding(a, "etcd")["state"] == "error")
+    assert "cluster replace" not in a.attempt("rollcall doctor").stdout
+
+
 def expire_certificates(first, *others):
     """Also restarts the servers, because open connections outlast their certificates."""
     ca = first.path(f"{first.state}/ca-key.pem").read_text()

@@ -91,9 +91,11 @@ static void on_address_changed(struct http_state *s)
 
 static void check_certificates(struct http_state *s)
 {
-    alerting_check_certificate(s->deps.alerting, "HTTPS certificate", tls_expiry_us(s->tls->parsed));
+    alerting_check_certificate(s->deps.alerting, "HTTPS certificate", tls_cert_path(s->tls->parsed),
+                               tls_expiry_us(s->tls->parsed));
     if (s->tls->requires_client_cert)
-        alerting_check_certificate(s->deps.alerting, "HTTPS client CA certificate", tls_ca_expiry_us(s->tls->parsed));
+        alerting_check_certificate(s->deps.alerting, "HTTPS client CA certificate", tls_ca_path(s->tls->parsed),
+                                   tls_ca_expiry_us(s->tls->parsed));
 }
 
 /* Passes a daemon event on to the HTTP server. For the periodic certificate check, reports the certificate's expiry

@@ -52,9 +52,9 @@ function host_row({name, instances, drained}) {
     h("button", {type: "button", "aria-label": `${verb} ${name}`, onclick: () => action(name)}, verb))
 }
 
-function report_notes({address, version, resolver, resolver_fault, name_holder}) {
+function report_notes({address, version, resolver, resolver_fault, name_holder, invalid_file}) {
   const facts = [address, `version ${version ?? "unknown"}`, `resolver ${resolver}`].join(", ")
-  const problems = [resolver_fault, name_holder && `${name_holder} has the same name`].filter(Boolean)
+  const problems = [resolver_fault, name_holder && `${name_holder} has the same name`, invalid_file && "a file is invalid"].filter(Boolean)
   return [h("small", {}, facts), ...problems.map((text) => h("b", {}, text))]
 }
 

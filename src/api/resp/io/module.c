@@ -230,8 +230,9 @@ struct tls *protocol_module_node_tls(const struct protocol_state *p)
 
 static void check_certificates(struct protocol_state *p)
 {
-    alerting_check_certificate(p->deps.alerting, "registry certificate", tls_expiry_us(p->tls));
-    alerting_check_certificate(p->deps.alerting, "registry CA certificate", tls_ca_expiry_us(p->tls));
+    alerting_check_certificate(p->deps.alerting, "registry certificate", tls_cert_path(p->tls), tls_expiry_us(p->tls));
+    alerting_check_certificate(p->deps.alerting, "registry CA certificate", tls_ca_path(p->tls),
+                               tls_ca_expiry_us(p->tls));
 }
 
 /* Passes a daemon event on to the protocol server. For the periodic certificate check, reports the certificate's expiry

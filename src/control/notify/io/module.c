@@ -401,10 +401,10 @@ static void report_certificate(void *arg, const struct condition *c)
     alerting_report(n, &named);
 }
 
-void alerting_check_certificate(void *alerting, const char *name, uint64_t expiry_us)
+void alerting_check_certificate(void *alerting, const char *name, const char *file, uint64_t expiry_us)
 {
     struct alerting *n = alerting;
-    certificates_report(&n->certificates, name, expiry_us, n->deps.time->wall_us);
+    certificates_report(&n->certificates, name, file, expiry_us, n->deps.time->wall_us);
     if (certificates_expiring(&n->certificates, n->deps.time->wall_us) > 0)
         n->certificate_check_ms = clock_earlier(n->certificate_check_ms, n->deps.time->mono_ms + RENEWAL_CHECK_MS);
 }
@@ -525,6 +525,7 @@ void notify_module_start(struct alerting *n, const struct notify_module_deps *de
     n->deps = *deps;
     n->certificates.report = report_certificate;
     n->certificates.arg = n;
+    n->certificates.node = deps->node_name;
     n->notifiers = notifiers_new(&notifiers);
     n->tracker = alert_tracker_new(HISTORY, random_u64(), core_deps(deps->core)->registry);
     n->notify = notify_new(&callbacks, n->tracker, deps->node_name);

@@ -67,6 +67,6 @@ uint64_t alerting_notifiers_of(const struct alerting *n, const char *node);
 /* Raises an alert about the server itself, or resolves it if c->reason is NULL. Repeated calls have no effect. */
 void alerting_report(struct alerting *n, const struct condition *c);
 /* See certificates_report. `alerting` is a struct alerting; it is untyped so that this can serve as a callback. */
-void alerting_check_certificate(void *alerting, const char *name, uint64_t expiry_us);
+void alerting_check_certificate(void *alerting, const char *name, const char *file, uint64_t expiry_us);
 
 #endif

@@ -10,6 +10,7 @@
 #include "control/servicefile/io/module.h"
 
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -36,6 +37,7 @@ struct services {
     bool has_dir;
     char dir_id[SERVICES_DIR_ID_SIZE]; /* of the directory that the last completed scan has read */
     struct static_counts counts;       /* as of the last completed scan */
+    char invalid_file[ERR_TEXT_MAX];   /* the same; see module_status, but "" for none */
     bool is_due, is_reload_due;        /* another scan must follow the current one */
 
     /* The current scan. It copies its options, because a reload may free the configuration meanwhile. */
@@ -133,7 +135,9 @@ static void load_file(struct services *v, const struct services_file *f)
     } else {
         services_file_conceal(f, &e);
         report_file_error(v, name, e.text);
-        static_set_invalidate(v->set, name, e.code == ERR_NOMEM ? ~hash : hash); /* The next scan may succeed. */
+        if (e.code == ERR_NOMEM)
+            hash = ~hash; /* The next scan may succeed. */
+        static_set_invalidate(v->set, name, hash, err_line(&e));
     }
     buf_fini(&warnings);
 }
@@ -154,7 +158,7 @@ static int on_file(void *arg, const struct services_file *f)
     uint64_t hash = hash_text(error->text, 1); /* hash the error so that a new one is logged */
     if (!static_set_is_unchanged(v->set, name, hash) || v->is_forced)
         report_file_error(v, name, error->text);
-    static_set_invalidate(v->set, name, hash);
+    static_set_invalidate(v->set, name, hash, 0);
     return 0;
 }
 
@@ -302,12 +306,27 @@ static void enter_stage(struct services *v, enum scan_stage stage)
         run_stage(v);
 }
 
+static void note_invalid_file(struct services *v)
+{
+    unsigned line;
+    const char *name = static_set_first_bad(v->set, &line);
+    if (!v->has_plan)
+        CSTR_COPY(v->invalid_file, v->dir);
+    else if (name == NULL)
+        v->invalid_file[0] = '\0';
+    else if (line == 0)
+        snprintf(v->invalid_file, sizeof(v->invalid_file), "%.100s/%.100s", v->dir, name);
+    else
+        snprintf(v->invalid_file, sizeof(v->invalid_file), "%.100s/%.100s:%u", v->dir, name, line);
+}
+
 /* Ends a scan and updates the counts for the metrics. */
 static void end_scan(struct services *v)
 {
     v->stage = STAGE_IDLE;
     v->is_forced = false;
     static_set_counts(v->set, &v->counts);
+    note_invalid_file(v);
     registry_name_own_host(v->deps.registry, v->counts.instances > 0 ? v->deps.host_name : NULL, v->address);
     services_dir_id(v->dir, v->dir_id);
 }
@@ -470,6 +489,8 @@ static void status(const void *self, struct module_status *out)
 {
     const struct services *v = self;
     out->is_reloading |= v->is_reload_due || v->is_forced;
+    if (v->invalid_file[0] != '\0')
+        out->invalid_file = v->invalid_file;
 }
 
 static void collect(const void *self, struct metric_sink *sink)

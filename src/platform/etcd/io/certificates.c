@@ -13,7 +13,7 @@ static void report_member(const struct etcd_endpoint *p)
     const struct etcd_client *c = p->client;
     char name[sizeof(p->text) + 32];
     snprintf(name, sizeof(name), "etcd %s certificate", p->text);
-    c->report_certificate(c->report_arg, name, p->certificate_expiry_us);
+    c->report_certificate(c->report_arg, name, NULL, p->certificate_expiry_us);
 }
 
 static void end_probe(struct etcd_endpoint *p)
@@ -48,8 +48,8 @@ void etcd_client_check_certificates(struct etcd *e, etcd_certificate_fn *report,
     c->report_certificate = report;
     c->report_arg = arg;
     tls_refresh(c->tls);
-    report(arg, "etcd client certificate", tls_expiry_us(c->tls));
-    report(arg, "etcd CA certificate", tls_ca_expiry_us(c->tls));
+    report(arg, "etcd CA certificate", tls_ca_path(c->tls), tls_ca_expiry_us(c->tls));
+    report(arg, "etcd client certificate", tls_cert_path(c->tls), tls_expiry_us(c->tls));
     for (struct etcd_endpoint *p = c->endpoints; p < c->endpoints + c->n_endpoints; p++) {
         report_member(p);
         const struct grpc_callbacks callbacks = {.arg = p, .opened = on_opened, .closed = on_closed};

@@ -36,9 +36,10 @@ int etcd_client_new(const struct etcd_client_options *o, struct etcd **out, stru
 /* Frees the client and drops pending calls and watches without callbacks. Do not call from a callback. Accepts NULL. */
 void etcd_client_free(struct etcd *e);
 
-/* Receives the expiry of a certificate on the wall clock, or 0 if there is none or it is not known yet. */
-typedef void etcd_certificate_fn(void *arg, const char *name, uint64_t expiry_us);
-/* Reloads changed TLS files, and reports the client's certificate, the CA, and that of each member as last seen. Then
+/* Receives the expiry of a certificate on the wall clock, or 0 if there is none or it is not known yet. `file`
+ * is NULL for that of a member. */
+typedef void etcd_certificate_fn(void *arg, const char *name, const char *file, uint64_t expiry_us);
+/* Reloads changed TLS files, and reports the CA, the client's certificate, and that of each member as last seen. Then
  * connects to each member, and reports it again from the event loop. Does nothing without TLS. */
 void etcd_client_check_certificates(struct etcd *e, etcd_certificate_fn *report, void *arg);
 

@@ -1,9 +1,11 @@
 """Certificates raise an alert 30 days before they expire, and a reload picks up their renewal."""
 
+import json
 import os
 import re
 import shutil
 import ssl
+import subprocess
 import time
 
 from certificates import Authority, ClusterCredentials, reload, tls_options
@@ -51,6 +53,32 @@ def test_listeners_and_their_cas(server, tmp_path):
     s.write("rollcalld.conf", "")
     reload(s)
     wait_until(lambda: len(alerts(s)) == 3 == len(days_left(s)), what="a CA that is no longer used is dropped")
+
+
+def test_last_week_is_critical_and_the_alert_names_the_file(server, tmp_path):
+    ca = Authority(tmp_path, "ca")
+    pem, key = ca.issue(tmp_path / "node", days=8)
+    notifier = "[notify {0}]\ntype = exec\ncommand = /usr/bin/tee -a {1}/{0}\ngroup_wait = 0\nseverity = {0}\n"
+    s = server(config=notifier.format("warning", tmp_path) + notifier.format("critical", tmp_path),
+               options={"registry.tls_cert": pem, "registry.tls_key": key})
+
+    def sent(name):
+        text = (tmp_path / name).read_text() if (tmp_path / name).exists() else ""
+        return [message["severity"] for message in json.loads("[" + text.replace("}{", "},{") + "]")]
+
+    def finding():
+        command = [s.client, "-s", f"unix:{s.unix_path}", "doctor", "--json"]
+        found, = (f for f in json.loads(subprocess.run(command, capture_output=True).stdout)
+                  if f["message"].startswith("registry certificate:"))
+        assert f"replace {pem}, and reload" in found["message"]
+        return found["state"]
+
+    wait_until(lambda: sent("warning") == ["warning"])
+    assert finding() == "warning" and sent("critical") == []
+    ca.issue(tmp_path / "node", days=6)
+    reload(s)
+    wait_until(lambda: sent("warning") == ["warning", "critical"] and sent("critical") == ["critical"])
+    assert finding() == "error"
 
 
 def test_follower_watches_etcd_and_renews_without_losing_a_lease(cluster, tmp_path):

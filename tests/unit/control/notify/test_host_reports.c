@@ -22,7 +22,7 @@ struct agent {
     const char *source; /* of its connection, or NULL for `address` */
     const char *version;
     enum lookup_state lookup;
-    bool is_running;
+    bool has_invalid_file, is_running;
     const char *name_holder; /* from the last reply */
 };
 
@@ -68,7 +68,7 @@ static struct reporter reporter_of(const struct agent *a)
 static void report(struct agent *a)
 {
     const struct reporter from = reporter_of(a);
-    const struct host_report r = {a->name, a->address, a->version, a->lookup};
+    const struct host_report r = {a->name, a->address, a->version, a->lookup, a->has_invalid_file};
     assert_int_equal(host_reports_put(w.reports, &from, &r, &a->name_holder, NULL), 0);
 }
 
@@ -230,6 +230,28 @@ static void a_fault_of_the_fleet_is_one_alert(void **state)
     assert_non_null(strstr(log, "restored resolvers"));
     assert_non_null(strstr(log, "degraded resolver of app7 at 10.1.0.8"));
     assert_null(strstr(strstr(log, "resolver of") + 1, "resolver of"));
+}
+
+static void an_invalid_file_on_many_hosts_is_one_message(void **state)
+{
+    start_agents(50);
+    for (size_t i = 1; i < 50; i++) {
+        w.agents[i].has_invalid_file = true;
+        run(5);
+    }
+    run(MINUTE_S);
+    assert_one_message("degraded configuration of hosts\n");
+    assert_reason("configuration of hosts", "on app1 at 10.1.0.2");
+    assert_reason("configuration of hosts", "48 more");
+
+    restart(false);
+    run(2 * MINUTE_S);
+    assert_no_message();
+
+    for (size_t i = 1; i < 50; i++)
+        w.agents[i].has_invalid_file = false;
+    run(2 * MINUTE_S);
+    assert_one_message("restored configuration of hosts");
 }
 
 static void a_restart_keeps_a_shared_fault_together_despite_departed_hosts(void **state)
@@ -399,7 +421,7 @@ static void one_token_cannot_take_all_room(void **state)
 {
     char holder[16];
     const char *name_holder;
-    const struct host_report r = {"app", "10.0.0.1", "2.1.0", LOOKUP_OFF};
+    const struct host_report r = {"app", "10.0.0.1", "2.1.0", LOOKUP_OFF, false};
     struct reporter from = {.token = "greedy", .host = "10.0.0.1", .holder = holder};
     int rc = 0;
     for (unsigned n = 0; rc == 0 && n <= HOST_REPORTS_MAX / 2; n++) {
@@ -419,6 +441,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(one_host_alerts_once_and_recovers, setup, teardown),
         cmocka_unit_test_setup_teardown(one_failed_lookup_of_every_host_raises_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(a_fault_of_the_fleet_is_one_alert, setup, teardown),
+        cmocka_unit_test_setup_teardown(an_invalid_file_on_many_hosts_is_one_message, setup, teardown),
         cmocka_unit_test_setup_teardown(a_restart_keeps_a_shared_fault_together_despite_departed_hosts, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_restart_does_not_merge_the_faults_of_the_first_hosts_to_return, setup,

@@ -179,7 +179,7 @@ static void invalid_file_keeps_last_good_contents(void **state)
     put(f, "w.json", "web/a:80");
     expect(f, "+web/a:80(w.json) ");
     assert_true(static_set_is_unchanged(f->p, "w.json", 1));
-    static_set_invalidate(f->p, "w.json", 2);
+    static_set_invalidate(f->p, "w.json", 2, 7);
     assert_true(static_set_is_unchanged(f->p, "w.json", 2));
     assert_int_equal(static_set_n_defined(f->p, "w.json"), 1);
     expect(f, "");
@@ -187,7 +187,7 @@ static void invalid_file_keeps_last_good_contents(void **state)
     put(f, "w.json", "");
     expect(f, "-web/a ");
     expect_counts(f, 1, 0, 0);
-    static_set_invalidate(f->p, "new.json", 3);
+    static_set_invalidate(f->p, "new.json", 3, 0);
     assert_int_equal(static_set_n_defined(f->p, "new.json"), 0);
     expect_counts(f, 2, 1, 0);
     drop(f);

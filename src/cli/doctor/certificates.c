@@ -1,0 +1,68 @@
+/* Checks for certificates that expire. */
+#include "cli/doctor/doctor.h"
+
+#include <string.h>
+#include <unistd.h>
+
+#define CLUSTER_DIR ROLLCALL_CONFIG_DIR "/cluster"
+
+/* Copies the expiry of a certificate in INFO, which sorts like a time, or "" if the server has no such certificate. */
+static char *find_expiry(const char *info, const char *name, char out[INFO_ITEM_TEXT_MAX])
+{
+    char item[DOCTOR_LISTEN_MAX];
+    for (unsigned i = 0; server_info_row(info, "certificate", i, item, sizeof(item)); i++)
+        if (strcmp(info_item_text(item, "name", out), name) == 0)
+            return info_item_text(item, "expires", out);
+    out[0] = '\0';
+    return out;
+}
+
+/* `node` is an item of INFO cluster. */
+static bool expires_before_ca(const struct doctor *d, const char *node)
+{
+    char address[INFO_ITEM_TEXT_MAX], own[INFO_ITEM_TEXT_MAX], ca[INFO_ITEM_TEXT_MAX];
+    struct client_options options = d->cli->client;
+    struct buf info = {0};
+    struct client c;
+    struct err e;
+    options.server = info_item_text(node, "address", address);
+    client_init(&c, &options);
+    bool has_info = info_item_number(node, "live") && doctor_fetch_info(&c, &info, &e) == 0;
+    client_close(&c);
+
+    find_expiry(buf_cstr(&info), "etcd client certificate", own);
+    find_expiry(buf_cstr(&info), "etcd CA certificate", ca);
+    buf_fini(&info);
+    return has_info && own[0] != '\0' && strcmp(own, ca) < 0;
+}
+
+/* Before release 2.2, `rollcall cluster` issued certificates for three years. */
+static void check_lifetimes(struct doctor *d)
+{
+    char node[DOCTOR_LISTEN_MAX], name[INFO_ITEM_TEXT_MAX], own_name[INFO_ITEM_TEXT_MAX] = "";
+    char identity[DOCTOR_FILE_MAX];
+    if (!doctor_can_access(d, CLUSTER_DIR "/admin.token", F_OK))
+        return;
+    if (doctor_can_access(d, CLUSTER_DIR "/ca-key.pem", F_OK) && doctor_read(d, CLUSTER_DIR "/identity", identity))
+        (void)sscanf(identity, "%*s %63s", own_name);
+
+    for (unsigned i = 0; server_info_row(buf_cstr(&d->info), "node", i, node, sizeof(node)); i++) {
+        if (!expires_before_ca(d, node))
+            continue;
+        if (strcmp(info_item_text(node, "name", name), own_name) == 0)
+            buf_puts(&d->advice, "sudo rollcall cluster renew\n");
+        else
+            buf_printf(&d->advice, "sudo rollcall cluster renew %s | ssh %s sudo rollcall cluster join\n", name, name);
+    }
+    if (d->advice.len > 0)
+        doctor_report(d, DOCTOR_WARNING,
+                      "some certificates expire before the cluster's CA, and no host can register then; to make them "
+                      "last as long, run this %s",
+                      own_name[0] != '\0' ? "here" : "on the server that has the CA key");
+}
+
+void doctor_certificates(struct doctor *d)
+{
+    doctor_repeat_alerts(d, "certificate");
+    check_lifetimes(d);
+}

@@ -1,0 +1,79 @@
+/* The alert names only a position, because an error message may quote a secret from the file.
+ *
+ * Service files are watched. The other files are loaded again for as long as they fail, so that a correction ends the
+ * alert even without a reload. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "daemon/file_alert.h"
+
+#include <string.h>
+
+#include "base/io/clock.h"
+#include "base/io/timer.h"
+#include "base/minmax.h"
+#include "daemon/server.h"
+
+#define REMEDY       "run `sudo rollcall doctor` on the server's host"
+#define PAUSE_FACTOR 200 /* Loading blocks the control thread, so a pause this many times as long follows it. */
+
+static void load_files_again(struct server *s)
+{
+    struct file_alert *a = &s->file_alert;
+    struct inputs *in;
+    struct err e;
+    a->has_failed_reload = inputs_load(&s->source, &in, &e) != 0;
+    if (!a->has_failed_reload) {
+        inputs_free(in);
+        return;
+    }
+
+    if (err_line(&e) != 0)
+        *strstr(e.text, ": ") = '\0';
+    else
+        strcpy(e.text, "a file");
+    err_set(&a->reason, ERR_BADARG, "%.120s is invalid or unreadable, so the next start will fail; " REMEDY, e.text);
+}
+
+static void judge(struct server *s)
+{
+    struct file_alert *a = &s->file_alert;
+    a->reason.code = 0;
+    if (a->has_failed_reload)
+        load_files_again(s);
+
+    const char *service_file = modules_status(&s->modules).invalid_file;
+    if (a->reason.code == 0 && service_file != NULL)
+        err_set(&a->reason, ERR_BADARG,
+                "%.120s is invalid or unreadable, so instances may be missing after a restart; " REMEDY, service_file);
+}
+
+static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
+{
+    uint64_t start_ms = clock_mono_ms();
+    judge(CONTAINER_OF(timer, struct server, file_alert.timer));
+    uint64_t pause_ms = (clock_mono_ms() - start_ms) * PAUSE_FACTOR;
+    timer_restart_from_now(loop, timer, MAX(pause_ms, INVALID_FILE_WAIT_MS));
+}
+
+void file_alert_start(struct server *s)
+{
+    ev_init(&s->file_alert.timer, on_timer);
+    judge(s);
+}
+
+void file_alert_self_check(struct server *s)
+{
+    struct file_alert *a = &s->file_alert;
+    if (!a->has_failed_reload && modules_status(&s->modules).invalid_file == NULL) {
+        a->reason.code = 0;
+        ev_timer_stop(s->loop, &a->timer);
+    } else if (!ev_is_active(&a->timer)) {
+        timer_restart_from_now(s->loop, &a->timer, INVALID_FILE_WAIT_MS);
+    }
+
+    const struct condition c = {.subject = "configuration",
+                                .severity = SEVERITY_WARNING,
+                                .updates_reason = true,
+                                .reason = a->reason.code != 0 ? a->reason.text : NULL};
+    alerting_report(s->alerting, &c);
+}

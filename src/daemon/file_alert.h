@@ -1,0 +1,24 @@
+/* The alert "configuration". The last valid contents of a file stay in effect, which would hide an error in it until
+ * the next start. Control thread only. */
+#ifndef DAEMON_FILE_ALERT_H
+#define DAEMON_FILE_ALERT_H
+
+#include <ev.h>
+#include <stdbool.h>
+
+#include "base/err.h"
+
+struct server;
+
+struct file_alert {
+    struct ev_timer timer;  /* runs while a file may be invalid */
+    bool has_failed_reload; /* The files have not loaded since a reload failed. */
+    struct err reason;      /* Its code is 0 while there is no alert. */
+};
+
+/* Call once the service files have been read. One that is invalid then raises the alert without a delay. */
+void file_alert_start(struct server *s);
+/* Raises the alert if a file has been invalid for some seconds, and resolves it once all are valid. */
+void file_alert_self_check(struct server *s);
+
+#endif

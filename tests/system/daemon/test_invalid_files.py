@@ -1,0 +1,130 @@
+"""A file that would fail the next start is reported while the server or the agent still runs."""
+
+import json
+import os
+
+import pytest
+
+from agent_site import put
+from certificates import reload
+from waiting import lasts, wait_until
+
+pytestmark = [pytest.mark.extended, pytest.mark.seconds(60)]
+
+ZONE = "www 60 A 192.0.2.1\n"
+WEB = {"name": "web", "address": "10.0.0.1", "port": 80}
+STRAY_COMMA = '{"service": {"name": "web",\n"port": 80,}}'
+
+
+def alerts(s):
+    return {alert["id"]: alert for alert in json.loads(s.cli("alerts", "--json").stdout)}
+
+
+def findings(done):
+    return [(f["state"], f["message"]) for f in json.loads(done.stdout) if f["check"] == "files"]
+
+
+def doctor(s):
+    return findings(s.cli("doctor", "--json", check=False))
+
+
+def events(s):
+    return [event for event in s.cli("events").stdout.splitlines() if "configuration" in event]
+
+
+def test_failed_reload_alerts_until_the_file_is_corrected(server):
+    s = server(config="[dns]\nzone_file = {directory}/zone\n", files={"zone": ZONE})
+    s.write("zone", ZONE + "key 60 A hunter2\n")
+    (state, message), = doctor(s)
+    assert state == "error" and f"{s.path('zone')}:2: " in message
+
+    reload(s, "reload_failed")
+    alert = wait_until(lambda: alerts(s).get("configuration"))
+    assert alert["severity"] == "warning" and alert["reason"].startswith(f"{s.path('zone')}:2 ")
+    assert "hunter2" not in s.cli("alerts").stdout + s.cli("events").stdout
+    assert "zone:2" in s.cli("status").stdout
+
+    s.write("zone", ZONE)
+    wait_until(lambda: not alerts(s), what="the alert ends without a reload")
+    assert doctor(s) == []
+
+
+def test_error_without_a_line_quotes_nothing(server):
+    s = server(config="")
+    s.write("rollcalld.conf", "[dns]\nzone_file = /hunter2\n")
+    reload(s, "reload_failed")
+    assert "hunter2" not in wait_until(lambda: alerts(s).get("configuration"))["reason"]
+    s.write("rollcalld.conf", "")
+    reload(s)
+    wait_until(lambda: not alerts(s))
+
+
+def test_invalid_service_file_alerts_before_and_after_a_restart(server, start_agent, tmp_path):
+    directory = tmp_path / "services.d"
+    put(directory, "web.json", WEB)
+    s = server(config=f"[registry]\nservices_dir = {directory}\n", options={"store.type": "sqlite"})
+    start_agent(s).wait_log("event=files_left_to_server")
+    put(directory, "web.json", STRAY_COMMA)
+    reason = wait_until(lambda: alerts(s).get("configuration"))["reason"]
+    assert reason.startswith(f"{directory}/web.json:2 ")
+    assert lasts(lambda: list(alerts(s)) == ["configuration"], 10), "the agent leaves the file to the server"
+
+    s.restart()
+    assert wait_until(lambda: alerts(s).get("configuration"))["reason"] == reason
+    assert not [event for event in events(s) if "restored" in event]
+    put(directory, "web.json", WEB)
+    wait_until(lambda: not alerts(s))
+
+
+def test_briefly_invalid_files_raise_nothing(server, start_agent, tmp_path):
+    s = server(config=f"[registry]\nservices_dir = {tmp_path}/own\n[dns]\nzone_file = {{directory}}/zone\n",
+               files={"zone": ZONE})
+    agent = start_agent(s)
+    wait_until(lambda: json.loads(s.cli("hosts", "--json").stdout))
+    s.write("zone", "typo\n")
+    reload(s, "reload_failed")
+    for directory in "own", "services.d":
+        put(tmp_path / directory, "web.json", STRAY_COMMA)
+    for program in s, agent:
+        program.wait_log("invalid JSON")
+
+    s.write("zone", ZONE)
+    for directory in "own", "services.d":
+        put(tmp_path / directory, "web.json", WEB)
+    assert lasts(lambda: not events(s), 25)
+
+
+@pytest.mark.parametrize("name, text", [("services.d/web.json", STRAY_COMMA), ("client.conf", "[agent]\ntypo = 1\n")])
+def test_agent_reports_an_invalid_file(server, start_agent, tmp_path, name, text):
+    s = server()
+    (tmp_path / "client.conf").touch()
+    agent = start_agent(s, "--address", "10.0.0.5", env={"ROLLCALL_CONFIG": str(tmp_path / "client.conf")})
+    wait_until(lambda: json.loads(s.cli("hosts", "--json").stdout))
+    (tmp_path / name).write_text(text)
+    reason = wait_until(lambda: alerts(s).get("configuration of hosts"))["reason"]
+    assert f"{os.uname().nodename[:50]} at 10.0.0.5" in reason and "rollcall doctor" in reason
+    assert "a file is invalid" in s.cli("hosts").stdout
+    assert ("warning", f"configuration of hosts: {reason}") in doctor(s)
+
+    if name != "client.conf":
+        agent.stop()
+        agent.start().wait_log("event=connected", 2)
+        assert lasts(lambda: alerts(s), 10)
+    (tmp_path / name).write_text("" if name == "client.conf" else json.dumps({"service": WEB}))
+    wait_until(lambda: not alerts(s))
+
+
+def test_doctor_has_the_programs_of_its_host_test_their_files(boot):
+    [a] = boot("a")
+    a.run("systemctl start rollcalld; rollcall cluster init")
+
+    def errors():
+        return [text for state, text in findings(a.attempt("rollcall doctor --json")) if state == "error"]
+    assert errors() == []
+    a.path("/etc/rollcall/services.d/web.json").write_text(STRAY_COMMA)
+    (message,) = errors()
+    assert "the agent" in message and "web.json:2: " in message
+
+    a.run("echo '[typo' >>$CONFIG; systemctl stop rollcalld")
+    (message,) = errors()
+    assert f"{a.etc}/rollcalld.conf:1: " in message
