@@ -36,6 +36,7 @@ setup_parts = \
 	$(srcdir)/src/cli/setup/resolver_checks.sh \
 	$(srcdir)/src/cli/setup/resolver.sh \
 	$(srcdir)/src/cli/setup/standalone.sh \
+	$(srcdir)/src/cli/setup/rebuild.sh \
 	$(srcdir)/src/cli/setup/init.sh \
 	$(srcdir)/src/cli/setup/hosts.sh \
 	$(srcdir)/src/cli/setup/main.sh
@@ -86,6 +87,7 @@ sysusersdir = $(prefix)/lib/sysusers.d
 client_units = contrib/systemd/rollcall-virtual.service
 agent_units = contrib/systemd/rollcall-agent.service contrib/systemd/rollcall-kubernetes@.service
 server_units = \
+	contrib/systemd/rollcall-backup.service \
 	contrib/systemd/rollcall-containers.socket \
 	contrib/systemd/rollcall-relay.service \
 	contrib/systemd/rollcall-resolver.service \
@@ -106,6 +108,7 @@ endif
 
 if WITH_SERVER
 nodist_systemdunit_DATA += $(server_units)
+dist_systemdunit_DATA = contrib/systemd/rollcall-backup.timer
 
 install-data-hook:
 	$(MKDIR_P) $(DESTDIR)$(sysusersdir)

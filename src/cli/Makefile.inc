@@ -2,6 +2,8 @@ noinst_LIBRARIES += libcli.a
 libcli_a_SOURCES = \
 	src/cli/backup/private_settings.c \
 	src/cli/backup/private_settings.h \
+	src/cli/backup/rotation.c \
+	src/cli/backup/rotation.h \
 	src/cli/child.c \
 	src/cli/child.h \
 	src/cli/cli.c \
@@ -55,6 +57,7 @@ libcli_a_SOURCES = \
 	src/cli/doctor/local_resolver.c \
 	src/cli/doctor/lookup.c \
 	src/cli/doctor/ports.c \
+	src/cli/doctor/recovery.c \
 	src/cli/doctor/search.c \
 	src/cli/doctor/server.c \
 	src/cli/doctor/services.c \

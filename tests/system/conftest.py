@@ -25,6 +25,7 @@ import resource
 import shutil
 import signal
 import socket
+import subprocess
 import sys
 import tempfile
 
@@ -223,6 +224,18 @@ def boot():
     for host in booted:
         host.power_off()
     network.close()
+
+
+@pytest.fixture
+def small_disk(tmp_path):
+    """A file system of 1 MB that a test may fill."""
+    directory = tmp_path / "disk"
+    directory.mkdir()
+    mount = ["mount", "-t", "tmpfs", "-o", "size=1m,nr_inodes=100", "rollcall-test", directory]
+    if subprocess.run(mount, capture_output=True, check=False).returncode != 0:
+        pytest.skip("cannot mount a tmpfs")
+    yield directory
+    subprocess.run(["umount", "-l", directory], check=True)
 
 
 @pytest.fixture

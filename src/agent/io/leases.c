@@ -122,8 +122,14 @@ static void adopt(struct leases *l, const struct reply *listed)
     if (source == NULL || stored_service_name_check(service, NULL) != 0 || instance_id_check(id, NULL) != 0)
         return;
     struct agent_lease *a = lease_get(l, service, id);
+    const char *holder = reply_field_text(listed, "holder", "");
+    if (a->lease.may_be_on_server) {
+        a->lease.names_holder &= holder[0] != '\0'; /* A backup has no holders. */
+        return;
+    }
+
     a->lease.may_be_on_server = true;
-    a->lease.names_holder = strcmp(reply_field_text(listed, "holder", ""), a->lease.holder) == 0;
+    a->lease.names_holder = strcmp(holder, a->lease.holder) == 0;
     a->lease.has_marked_drain = ascii_has_prefix(source, SOURCE_STOPPING);
     bool is_stopping = a->lease.has_marked_drain || reply_field_is_true(listed, "stopping");
     a->is_suspect = is_stopping || strcmp(reply_field_text(listed, "state", ""), "critical") == 0;
@@ -478,6 +484,11 @@ static void add_unseen_crashes(struct leases *l)
         a->spec = spec_ref(crash->spec);
         a->has_unseen_crash = true;
     }
+}
+
+void leases_survey_again(struct leases *l)
+{
+    l->surveyed[0] = '\0';
 }
 
 void leases_set_manifest(struct leases *l, struct manifest *m)

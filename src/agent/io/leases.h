@@ -23,6 +23,8 @@ struct leases {
 /* The last two arguments are those of lease_client_init. */
 void leases_init(struct leases *l, struct client_settings *settings, const struct client_options *options);
 void leases_fini(struct leases *l); /* also disconnects */
+/* Makes the next round list this agent's instances again, and deregister those that it does not have. */
+void leases_survey_again(struct leases *l);
 /* Takes ownership of a new manifest. */
 void leases_set_manifest(struct leases *l, struct manifest *m);
 /* Returns true, with a sentence that has the command, if the server's error means that the token lacks a right. */

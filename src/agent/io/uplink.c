@@ -163,8 +163,10 @@ static int open_connection(struct uplink *u, struct err *e)
     if (may_run_scripts) /* They must be kept from a new token even if no server responds. */
         publish_facts(u);
     int rc = lease_client_open(u->server, e);
-    if (rc != 0)
+    if (rc != 0) {
+        leases_survey_again(&u->leases); /* The servers may come back with the contents of a backup. */
         return rc;
+    }
     u->connected_ms = clock_mono_ms();
     u->report_ms = 0;
     return facts_update(&u->facts, u->options.address, &u->server->client, e);

@@ -1,18 +1,23 @@
 /* rollcall backup: exports all instances, overrides, stored tokens and shared settings, with the registry ID and time.
  *
  * The previous backup is kept if the export fails. It is also kept if no instance is registered, because that suggests
- * a server that has lost its data and needs that backup. A new backup that cannot be restored in full is kept, because
- * its other records are newer. */
+ * a server that has lost its data and needs that backup. That of another registry is copied first. A new backup that
+ * cannot be restored in full is kept, because its other records are newer. */
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/io/clock.h"
+#include "base/io/file.h"
+#include "base/text/ascii.h"
 #include "base/text/utf8.h"
 #include "base/writer.h"
 #include "cli/backup/private_settings.h"
+#include "cli/backup/rotation.h"
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"
 #include "cli/overrides.h"
@@ -20,6 +25,13 @@
 #include "client/server_info.h"
 #include "cli/signals.h"
 #include "control/servicefile/file.h"
+
+#define REGISTRY_MEMBER "\"registry\": \""
+
+const struct arg_row backup_options[] = {
+    {1, 0, "rotate", NULL, "add a dated backup to a directory, and delete old ones there"},
+    {0, 0, NULL, NULL, NULL},
+};
 
 /* Replaces each byte that is not valid UTF-8 with '?', in place, if the reason would otherwise be too long for
  * `restore` of 2.0. That takes such a byte for a character of three bytes, and would reject the whole file. */
@@ -77,9 +89,8 @@ static int write_head(struct client *c, const struct server_info *info, struct b
     int rc = overrides_fetch(c, &overrides, e);
     if (rc != 0)
         return rc;
-    buf_printf(out, "\"backup\": {\"version\": %d, \"registry\": \"%.*s\", \"time\": \"%s\"}", BACKUP_VERSION,
-               (int)strspn(info->registry_id, "0123456789abcdef-"), info->registry_id,
-               clock_format(clock_wall_us(), CLOCK_ISO, when));
+    buf_printf(out, "\"backup\": {\"version\": %d, " REGISTRY_MEMBER "%s\", \"time\": \"%s\"}", BACKUP_VERSION,
+               info->registry_id, clock_format(clock_wall_us(), CLOCK_ISO, when));
     if (overrides.n > 0)
         write_overrides(&overrides, out);
     free(overrides.items);
@@ -113,41 +124,102 @@ static int read_back(const struct export *x, int fd)
     return CLI_OK;
 }
 
-int cli_cmd_backup(struct cli *cli, struct args *a)
+/* Copies the file at `path` to PATH.REGISTRY if it is the backup of another registry, which may have been lost. */
+static int keep_other_registry(const char *path, const char *registry_id, struct err *e)
 {
-    struct client c;
+    char head[128], old_id[BACKUP_TEXT_MAX], kept[PATH_MAX + BACKUP_TEXT_MAX];
+    struct stat st;
+    if (stat(path, &st) != 0 || !S_ISREG(st.st_mode) || file_read_start(path, 0, head, sizeof(head)) < 0)
+        return 0;
+    const char *member = strstr(head, REGISTRY_MEMBER);
+    if (member == NULL || sscanf(member, REGISTRY_MEMBER "%31[0-9a-f-]", old_id) != 1 ||
+        strcmp(old_id, registry_id) == 0)
+        return 0;
+
+    struct buf text = {0};
+    int rc = 0;
+    snprintf(kept, sizeof(kept), "%s.%s", path, old_id);
+    if (file_read(path, &text) != 0 || file_replace(kept, text.data, text.len, 0600, FILE_SYNC) != 0)
+        rc =
+            err_set(e, ERR_UNAVAILABLE, "cannot keep the backup of another store as %.150s: %s", kept, strerror(errno));
+    else
+        cli_fail(CLI_OK, "%s is from another store, and is kept as %s", path, kept);
+    buf_fini(&text);
+    return rc;
+}
+
+/* Reads the registry over an open connection, and writes it to x->path. With a `directory`, it first chooses that path
+ * there, and stores it in `path`. Returns 0 or an error. */
+static int write_backup(struct export *x, struct client *c, const char *directory, char path[PATH_MAX],
+                        enum export_outcome *outcome, struct err *e)
+{
     struct server_info info;
-    struct err e = {.code = 0};
-    enum export_outcome outcome = EXPORT_WRITTEN;
     struct buf head = {0};
     bool has_private = false;
-    int fd = -1;
+    int rc = server_info_read(c, &info, e);
+    if (rc != 0)
+        return rc;
+    info.registry_id[strspn(info.registry_id, "0123456789abcdef-")] = '\0';
+
+    rc = write_head(c, &info, &head, &has_private, e);
+    if (rc == 0 && directory != NULL) {
+        rc = rotation_begin(directory, info.registry_id, path, e);
+        x->path = path;
+    } else if (rc == 0 && x->path != NULL && info.instances > 0) {
+        rc = keep_other_registry(x->path, info.registry_id, e);
+    }
+
+    if (rc == 0) {
+        x->options.backup = buf_cstr(&head);
+        bool replaces_file = x->path != NULL && access(x->path, F_OK) == 0;
+        x->requires_instances = replaces_file || !has_private;
+        x->expected = info.instances;
+        rc = export_write(x, c, outcome, e);
+    }
+    buf_fini(&x->last_warnings);
+    buf_fini(&head);
+    return rc;
+}
+
+/* A host without an admin token is not meant to take backups. A token that the server rejects is a fault. */
+static bool lacks_admin_token(const struct err *e)
+{
+    return ascii_has_prefix(e->text, "NOAUTH") || ascii_has_prefix(e->text, "NOPERM");
+}
+
+int cli_cmd_backup(struct cli *cli, struct args *a)
+{
+    bool rotates = false;
+    while (cli_next_option(cli, a) != NULL)
+        rotates = true;
     int status = cli_check_operands(cli, a, 1, 1);
     if (status != CLI_OK)
         return status;
+
+    int fd = -1;
     struct export x = {.cli = cli, .format = &format_services, .path = a->operands[0], .written_fd = &fd};
-    if (strcmp(x.path, "-") == 0)
+    const char *directory = rotates ? x.path : NULL;
+    if (!rotates && strcmp(x.path, "-") == 0)
         x.path = NULL;
     else /* block signals, which would otherwise leave a partial temporary file behind */
         cli->client.interrupt_fd = signals_block();
+
+    char path[PATH_MAX];
+    struct client c;
+    struct err e = {.code = 0};
+    enum export_outcome outcome = EXPORT_WRITTEN;
     cli_connect_as_operator(cli);
     client_init(&c, &cli->client);
     int rc = client_open(&c, &e);
     if (rc == 0)
-        rc = server_info_read(&c, &info, &e);
-    if (rc == 0)
-        rc = write_head(&c, &info, &head, &has_private, &e);
-    if (rc == 0) {
-        x.options.backup = buf_cstr(&head);
-        bool replaces_file = x.path != NULL && access(x.path, F_OK) == 0;
-        x.requires_instances = replaces_file || !has_private;
-        x.expected = info.instances;
-        rc = export_write(&x, &c, &outcome, &e);
-    }
+        rc = write_backup(&x, &c, directory, path, &outcome, &e);
     client_close(&c);
-    buf_fini(&x.last_warnings);
-    buf_fini(&head);
-    if (rc != 0)
+
+    if (rc != 0 && rotates && lacks_admin_token(&e))
+        status = cli_fail(CLI_TOO_FEW, "no backup written, because that needs an admin token: %s", e.text);
+    else if (rc != 0 && rotation_has_hit_limit())
+        status = cli_fail(CLI_REFUSED, "no backup written, because the disk of %s is nearly full", directory);
+    else if (rc != 0)
         status = cli_fail_err(&e);
     else if (outcome == EXPORT_TOO_FEW)
         status = CLI_TOO_FEW;
@@ -155,5 +227,8 @@ int cli_cmd_backup(struct cli *cli, struct args *a)
         status = read_back(&x, fd);
     if (fd >= 0)
         close(fd);
+
+    if (status == CLI_OK && rotates && rotation_prune(directory, path, &e) != 0)
+        return cli_fail_err(&e);
     return status;
 }

@@ -26,10 +26,12 @@ static const struct {
     void (*run)(struct doctor *d);
     bool needs_server; /* skip the check if the server's DNS address is unknown */
 } checks[] = {
+    {"cluster", doctor_own_address, false},
     {"server", doctor_server, false},
     {"etcd", doctor_etcd, false},
     {"files", doctor_files, false},
     {"certificate", doctor_certificates, false},
+    {"backup", doctor_backup, false},
     {"consul", doctor_consul, false},
     {"dns", doctor_dns, true},
     {"nsswitch", doctor_nsswitch, false},

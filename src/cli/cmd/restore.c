@@ -3,7 +3,8 @@
  * Registered instances are left unchanged, because they are newer than the backup. The others are registered as by
  * `import`, except that an invalid record is skipped. If the registry ID still matches the backup, no data was lost:
  * the missing instances were deregistered or have expired. They are listed, but restored only with --deregistered.
- * Overrides, host drains, tokens and shared settings follow the same rules.
+ * So are those of an agent that is connected, because it knows better. Overrides, host drains, tokens and shared
+ * settings follow the same rules.
  *
  * An instance that registers between the comparison and the restore is overwritten with the backup's spec until it
  * registers again. */
@@ -75,19 +76,36 @@ static int mark_present(void *arg, const struct catalog_service *s, struct err *
     return 0;
 }
 
-/* Keeps only the items to restore in the registrar's file. Frees those already registered, which have line number 0. If
- * the backup is of this registry, the others were deregistered and move to `skipped`, unless --deregistered is
- * given. */
+/* `hosts` is the reply to HOSTS. The ID of an agent's instance ends with a hyphen and the agent's suffix. */
+static bool is_of_listed_agent(const struct service_file_item *item, const struct reply *hosts)
+{
+    const char *hyphen = strrchr(item->spec->id, '-');
+    for (size_t i = 0; hyphen != NULL && item->spec->lease_ms != 0 && i < hosts->n; i++)
+        if (strcmp(reply_field_text(&hosts->items[i], "agent", ""), hyphen + 1) == 0)
+            return true;
+    return false;
+}
+
+/* Keeps only the items to restore in the registrar's file. Frees those already registered, which have line number 0.
+ * Those that were deregistered move to `skipped`, unless --deregistered is given. */
 static void select_items(struct restore *r)
 {
     struct service_file *file = &r->registrar.file;
     service_file_drop_marked(file);
     r->skipped.items = xcalloc(file->n, sizeof(*file->items));
-    if (!r->is_same_registry || r->includes_deregistered)
+    if (r->includes_deregistered)
         return;
+
+    struct reply hosts = {.type = REPLY_NULL};
+    size_t n_selected = 0;
+    cli_fetch_optional(r->registrar.cli, "HOSTS", NULL, &hosts);
     for (size_t i = 0; i < file->n; i++)
-        r->skipped.items[r->skipped.n++] = file->items[i];
-    file->n = 0;
+        if (r->is_same_registry || is_of_listed_agent(&file->items[i], &hosts))
+            r->skipped.items[r->skipped.n++] = file->items[i];
+        else
+            file->items[n_selected++] = file->items[i];
+    file->n = n_selected;
+    reply_fini(&hosts);
 }
 
 /* Fetches the server's overrides, and keeps only those to restore in the registrar's file. Those already set are

@@ -256,12 +256,15 @@ const struct cli_command cli_commands[] = {
     },
     {
         .name = "backup",
-        .usage = "FILE",
+        .usage = "FILE | --rotate DIRECTORY",
         .summary = "save the instances, shared settings and tokens for `rollcall restore`",
         .details =
             "The backup is a service file that also records the time and the registry ID; - means standard output.\n"
-            "FILE is replaced atomically. If the registry is empty, FILE is left unchanged and the exit status is 4.\n",
+            "FILE is replaced atomically. If the registry is empty, FILE is left unchanged and the exit status is 4.\n"
+            "A FILE from another store is kept beside the new one. --rotate keeps the last seven backups, and the\n"
+            "newest of each of the last five stores.\n",
         .example = "rollcall.json",
+        .options = backup_options,
         .run = cli_cmd_backup,
     },
     {

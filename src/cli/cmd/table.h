@@ -63,7 +63,7 @@ int cli_cmd_doctor(struct cli *cli, struct args *a);
 
 extern const struct arg_row register_options[], deregister_options[], drain_options[], report_options[], pick_options[],
     watch_options[], events_options[], silence_options[], run_options[], export_options[], import_options[],
-    restore_options[], token_options[], set_options[], ls_options[], queries_options[], doctor_options[],
-    config_options[];
+    backup_options[], restore_options[], token_options[], set_options[], ls_options[], queries_options[],
+    doctor_options[], config_options[];
 
 #endif

@@ -4,8 +4,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#define CLUSTER_DIR ROLLCALL_CONFIG_DIR "/cluster"
-
 /* Copies the expiry of a certificate in INFO, which sorts like a time, or "" if the server has no such certificate. */
 static char *find_expiry(const char *info, const char *name, char out[INFO_ITEM_TEXT_MAX])
 {
@@ -39,17 +37,17 @@ static bool expires_before_ca(const struct doctor *d, const char *node)
 /* Before release 2.2, `rollcall cluster` issued certificates for three years. */
 static void check_lifetimes(struct doctor *d)
 {
-    char node[DOCTOR_LISTEN_MAX], name[INFO_ITEM_TEXT_MAX], own_name[INFO_ITEM_TEXT_MAX] = "";
-    char identity[DOCTOR_FILE_MAX];
-    if (!doctor_can_access(d, CLUSTER_DIR "/admin.token", F_OK))
+    char node[DOCTOR_LISTEN_MAX], name[INFO_ITEM_TEXT_MAX];
+    struct cluster_identity self;
+    if (!doctor_read_identity(d, &self) || strcmp(self.role, "server") != 0)
         return;
-    if (doctor_can_access(d, CLUSTER_DIR "/ca-key.pem", F_OK) && doctor_read(d, CLUSTER_DIR "/identity", identity))
-        (void)sscanf(identity, "%*s %63s", own_name);
+    bool has_ca_key = doctor_can_access(d, CLUSTER_DIR "/ca-key.pem", F_OK);
 
     for (unsigned i = 0; server_info_row(buf_cstr(&d->info), "node", i, node, sizeof(node)); i++) {
         if (!expires_before_ca(d, node))
             continue;
-        if (strcmp(info_item_text(node, "name", name), own_name) == 0)
+        info_item_text(node, "name", name);
+        if (has_ca_key && strcmp(name, self.name) == 0)
             buf_puts(&d->advice, "sudo rollcall cluster renew\n");
         else
             buf_printf(&d->advice, "sudo rollcall cluster renew %s | ssh %s sudo rollcall cluster join\n", name, name);
@@ -58,7 +56,7 @@ static void check_lifetimes(struct doctor *d)
         doctor_report(d, DOCTOR_WARNING,
                       "some certificates expire before the cluster's CA, and no host can register then; to make them "
                       "last as long, run this %s",
-                      own_name[0] != '\0' ? "here" : "on the server that has the CA key");
+                      has_ca_key ? "here" : "on the server that has the CA key");
 }
 
 void doctor_certificates(struct doctor *d)

@@ -250,6 +250,13 @@ bool doctor_read(const struct doctor *d, const char *path, char out[DOCTOR_FILE_
     return file_read_start(full, 0, out, DOCTOR_FILE_MAX) >= 0;
 }
 
+bool doctor_read_identity(const struct doctor *d, struct cluster_identity *out)
+{
+    char text[DOCTOR_FILE_MAX];
+    doctor_read(d, CLUSTER_DIR "/identity", text);
+    return sscanf(text, "%*s %63s %63s %63s", out->name, out->role, out->address) == 3;
+}
+
 bool doctor_is_listening(const struct doctor *d, const char *path)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};

@@ -34,6 +34,8 @@
 /* Exists after `rollcall resolver enable` has pointed the host's own lookups to it. */
 #define RESOLVER_ADDRESSES ROLLCALL_CONFIG_DIR "/resolver/name-servers"
 
+#define CLUSTER_DIR ROLLCALL_CONFIG_DIR "/cluster"
+
 #define RESOLVED_STUB "127.0.0.53"
 #define NSCD_ADVICE   "# File: /etc/nscd.conf\n# Then: sudo systemctl restart nscd\nenable-cache hosts no\n"
 
@@ -107,6 +109,12 @@ bool doctor_can_access(const struct doctor *d, const char *path, int mode);
 FILE *doctor_open(const struct doctor *d, const char *path);
 /* Reads a system file under --root, truncating it to fit. On failure, sets `out` to "" and returns false. */
 bool doctor_read(const struct doctor *d, const char *path, char out[DOCTOR_FILE_MAX]);
+/* What `rollcall cluster` has made of this host. */
+struct cluster_identity {
+    char name[64], role[64], address[64];
+};
+/* Returns false if this host is not part of such a cluster. */
+bool doctor_read_identity(const struct doctor *d, struct cluster_identity *out);
 /* Returns true if a process listens on the Unix socket at `path` under --root. */
 bool doctor_is_listening(const struct doctor *d, const char *path);
 /* Calls dns_query for q.address (by default on port 53), or for rollcalld's DNS listener if q.address is NULL. */
@@ -149,6 +157,8 @@ void doctor_dns(struct doctor *d);
 void doctor_local_resolver(struct doctor *d);
 void doctor_files(struct doctor *d); /* has this host's programs test their files, and repeats alerts about files */
 void doctor_certificates(struct doctor *d); /* says which certificates need a renewal */
+void doctor_backup(struct doctor *d);       /* warns if the enabled timer has written no backup for days */
+void doctor_own_address(struct doctor *d);  /* checks that a server of a cluster still has its address */
 void doctor_consul(struct doctor *d);       /* warns of a stalled import, and of hosts that contend for an ID */
 void doctor_address(struct doctor *d);      /* suggests a better address than one that was kept at an upgrade */
 void doctor_agents(struct doctor *d);       /* says what the agents report on their hosts */

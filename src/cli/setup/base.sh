@@ -10,6 +10,7 @@ umask 077
 
 etc=@sysconfdir@/rollcall
 units=/etc/systemd/system
+backups=/var/backups/rollcall
 run=/run/rollcall-cluster
 state=$etc/cluster
 stamps=$state/applied # see when_changed

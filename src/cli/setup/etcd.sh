@@ -163,11 +163,22 @@ set_etcd_data_aside() {
     say "  The previous data of etcd is kept in $copy. Delete it when you no longer need it."
 }
 
+# The only member keeps working at a new address, but would tell the next one its old one.
+update_peer_url() {
+    local members id known_address
+    members=$(voter=$address list_members)
+    read -r id known_address _ <<<"$members"
+    [[ $members != *$'\n'* && $known_address != "$address" ]] || return 0
+    note_change
+    quietly etcd_at "$address" member update "$id" --peer-urls "$(peer_url "$address")"
+}
+
 found_etcd() {
     [ -e "$etcd_bootstrap" ] || write_bootstrap new "$name=$(peer_url "$address")"
     apply_etcd
     enable_unit etcd
     wait_for_quorum
+    update_peer_url
     # If the data directory is ever lost, etcd must fail instead of starting a second cluster.
     sed 's/_STATE=new$/_STATE=existing/' "$etcd_bootstrap" | put "$etcd_bootstrap" 644
 }

@@ -345,6 +345,7 @@ join_as_server() {
 finish_joining() {
     ensure "write $client_config, and start the agent" start_agent
     [ ! -e "$own_instances" ] || step "hand this host's instances to the agent" hand_over_instances
+    ! is_restoring || step "wait up to $hold_max_s s for the results of checks, and then serve DNS to other hosts" open_dns
     ensure "start the timer that follows changes of the servers" start_refresh_timer
     [ -z "$with_resolver" ] || ensure_resolver "the cluster"
 }
@@ -675,16 +676,25 @@ command_remove() {
     fi
 }
 
+fail_to_replace_self() { # NEW_ADDRESS PROBLEM
+    local other
+    other=$(other_servers | sed -n 1p)
+    [ -n "$other" ] || fail "$2. As the only server, it moves with: sudo rollcall cluster init $name=$1"
+    say "$program: $2. Take these steps:"
+    [ ! -e "$ca_key" ] || say "  Here, to give another server the CA key:
+    sudo cat $ca_key | ssh $other sudo install -m 600 /dev/stdin $ca_key"
+    say "  On a server that has the CA key:
+    sudo rollcall cluster replace $name=$1 | ssh $1 sudo rollcall cluster join"
+    exit 1
+}
+
 command_replace() {
     check_operands 1 1 NAME=ADDRESS
     parse_host "${operands[0]}"
     check_invitation_output
+    load_server_identity
+    [ "$target" != "$name" ] || fail_to_replace_self "$target_address" "a server cannot replace itself"
     begin_on_server
-    if [ "$target" = "$name" ]; then
-        [ ! -e "$ca_key" ] || say "Another server needs the CA key for this. To pass it on, run here:
-    sudo rollcall cluster renew --with-ca-key NAME | ssh NAME sudo rollcall cluster join"
-        fail "a server cannot replace itself; run the command on another one"
-    fi
     need_ca_key
     check_role_is_kept server
     check_address_is_free
@@ -819,6 +829,7 @@ First finish with sudo rollcall cluster ca switch and retire, or else start agai
     done
     conclude "$name has left the cluster.$advice"
     ! runs_node || conclude "rollcalld has its earlier registrations and settings again, and no token that was added since."
+    [ -z "$(ls -A $backups 2>/dev/null)" ] || conclude "The backups in $backups are kept, and contain the cluster's secrets."
 }
 
 command_leave() {

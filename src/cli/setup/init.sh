@@ -60,9 +60,10 @@ store_local_tokens() {
 
 # Fills etcd while the standalone server is still answering, so that DNS is complete from the node's first query.
 fill_store() {
+    ! is_restoring || load_backup # first, so that this host's new tokens do not displace those of the backup
     grant_own_tokens
     store_local_tokens
-    if is_standalone; then
+    if is_standalone && ! is_restoring; then
         copy_standalone
     fi
     share_local_settings
@@ -112,6 +113,13 @@ switch_to_node() {
 
 has_certificates() { [ -e "$state/ca.pem" ] && [ -e "$state/member.pem" ] && [ -e "$state/node.pem" ]; }
 
+certificates_have_address() {
+    local file
+    for file in "$state"/{member,node}.pem; do
+        [[ $(openssl x509 -in "$file" -noout -checkip "$address") != *NOT* ]] || return 1
+    done
+}
+
 # The operator may keep the key elsewhere. Another CA would cut this host off from its cluster.
 check_ca_is_kept() {
     if ! has_certificates && { [ -e "$state/ca.pem" ] || [ -e "$state/node.pem" ]; }; then
@@ -126,7 +134,7 @@ create_credentials() {
     save_identity
     # Installing the present files again repairs their modes.
     find "$state" -maxdepth 1 -type f \( -name '*.pem' -o -name '*.token' \) -exec cp -t "$bundle" {} +
-    if ! has_certificates; then
+    if ! has_certificates || ! certificates_have_address; then
         [ -e "$ca_key" ] || create_ca "$ca_key"
         [ -e "$state/ca.pem" ] || openssl x509 -in "$ca_key" >"$bundle/ca.pem"
         issue_certificates server "$name" "$address"
@@ -143,16 +151,54 @@ list_likely_addresses() {
     grep -v : <<<"$all" || echo "$all"
 }
 
-choose_identity() {
+# Sets `target` and `target_address`, unless the operand has done so.
+choose_target() { # NAME
     local own
-    if [ ${#operands[@]} -eq 1 ]; then
-        parse_host "${operands[0]}"
-    else
-        read -r -a own <<<"$(list_likely_addresses | xargs)"
-        [ ${#own[@]} -eq 1 ] || usage_error "init: choose one of this host's addresses (${own[*]}): init NAME=ADDRESS"
-        parse_host "$(hostname -s | tr '[:upper:]' '[:lower:]')=${own[0]}"
-    fi
+    [ ${#operands[@]} -eq 0 ] || return 0
+    read -r -a own <<<"$(list_likely_addresses | xargs)"
+    [ ${#own[@]} -eq 1 ] || usage_error "init: choose one of this host's addresses (${own[*]}): init $1=ADDRESS"
+    parse_host "$1=${own[0]}"
+}
+
+choose_identity() {
+    choose_target "$(hostname -s | tr '[:upper:]' '[:lower:]')"
     cluster_id=$(openssl rand -hex 8) name=$target role=server address=$target_address servers=("$address")
+}
+
+# A server that has lost its address takes its new one. Only a quorum of the others can do that for one of several.
+has_moved=''
+follow_address() {
+    choose_target "$name"
+    [ "$target" = "$name" ] || fail "this host is already the server $name"
+    [ -z "$(other_servers)" ] || fail_to_replace_self "$target_address" "this server has lost its address $address"
+    need_ca_key
+    address=$target_address servers=("$address") has_moved=yes
+}
+
+# Prepares `init` on a host that has an identity.
+resume_identity() {
+    if [ "$role" = server ] && ! is_among "$address" "$(own_addresses)"; then
+        follow_address
+    elif [ ! -e "$founder" ] && { [ "$role" != server ] || [ -n "$(other_servers)" ]; }; then
+        fail "this host has joined a cluster; run sudo rollcall cluster leave first"
+    elif [ "${operands[0]:-$name=$address}" != "$name=$address" ]; then
+        fail "this host is already the server $name=$address"
+    fi
+}
+
+check_standalone() {
+    local services
+    if is_standalone && is_restoring; then
+        read_standalone
+        services=$(services_in_backup '.source // "" | startswith("file ") | not' | paste -s -d ' ')
+        [ -z "$services" ] || confirm "The cluster will have the backup instead of this server's instances of: $services"
+    elif is_standalone; then
+        read_standalone
+        check_shared_rights
+        confirm_loss_of_clients
+    elif ! has_identity && ! is_restoring && [ -s "$(setting store path "$(server_state_dir)/registry.db")" ]; then
+        confirm "rollcalld is not running, so the cluster will start without its registrations."
+    fi
 }
 
 warn_of_loopback_instances() {
@@ -172,13 +218,11 @@ command_init() {
     need_programs server
     if has_identity; then
         load_identity
-        [ -e "$founder" ] || fail "this host has joined a cluster; run sudo rollcall cluster leave first"
-        if [ "${operands[0]:-$name=$address}" != "$name=$address" ]; then
-            fail "this host is already the server $name=$address"
-        fi
     else
         choose_identity
     fi
+    [ -z "$backup_file" ] || plan_rebuild
+    ! has_identity || resume_identity
     check_own_address "$address"
     check_ca_is_kept
     check_etcd_version
@@ -186,23 +230,21 @@ command_init() {
     check_settings
     check_resolver_options
     [ -n "$is_dry_run" ] || resume_standalone
-    if is_standalone; then
-        read_standalone
-        check_shared_rights
-        confirm_loss_of_clients
-    elif ! has_identity && [ -s "$(setting store path "$(server_state_dir)/registry.db")" ]; then
-        confirm "rollcalld is not running, so the cluster will start without its registrations."
-    fi
+    check_standalone
+
+    [ -z "$backup_file" ] || begin_rebuild
     ensure "mark this host as the first server, $name=$address" put "$founder" 644 <<<"$name"
     ensure "set up the CA and this host's certificates in $state" create_credentials
     ensure "start etcd" found_etcd
-    if [ ! -e "$node_config" ]; then
+    if [ ! -e "$node_config" ] || [ -n "$replaces_cluster" ]; then
         step "create this host's tokens, and copy the registrations and settings to etcd" copy_to_etcd
     fi
     ensure "run rollcalld as a node, with $node_config" switch_to_node
     finish_joining
     [ -n "$is_dry_run" ] || warn_of_loopback_instances
-    report_changes "The cluster is running. Keep a copy of $ca_key in a safe place."
+    [ -z "$has_moved" ] || conclude "Next, run on every other host: sudo rollcall cluster refresh $address"
+    [ ! -e "$tmp/incomplete" ] || fail "the cluster is running, but lacks the records of the backup that are named above"
+    report_changes "The cluster is running. Keep a copy of $ca_key and of $backups on another machine."
 }
 
 # ── restore ──

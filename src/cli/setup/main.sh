@@ -6,7 +6,9 @@ usage: rollcall cluster COMMAND [OPTIONS]
 
 cluster: set up a cluster with TLS and tokens, and add or remove its hosts. Run it as root.
 
-  init [NAME=ADDRESS]           make this host the first server, keeping its registrations
+  init [NAME=ADDRESS]           make this host the first server, keeping its registrations;
+                                on the only server, follow a change of its address
+  init --restore FILE           rebuild a lost cluster from a backup and the old CA key
   invite --server NAME=ADDRESS  print an invitation for a server (a node and an etcd member)
   invite --node NAME=ADDRESS    print an invitation for an application host with a node of its own
   invite --host NAME            print an invitation for an application host
@@ -36,6 +38,7 @@ options:
       --force                   remove, leave, ca: skip the checks that depend on other hosts
                                 leave: also edit a resolv.conf that another program manages
                                 join: accept an invitation that is older than what this host has
+                                init: restore without the old CA key, or the same backup again
   -s, --server ADDRESS          init, join: the address of the standalone server on this host
       --token-file FILE         init, join: an admin token of that server
   -h, --help                    show this help
@@ -76,7 +79,7 @@ END
 
 command='' operands=() given_options=() client_options=() verified_names=()
 is_dry_run='' is_confirmed='' is_forced='' is_json='' with_ca_key='' with_purge='' with_resolver=''
-invited='' invited_role='' write_scope='' read_scope=''
+invited='' invited_role='' write_scope='' read_scope='' backup_file=''
 target='' target_address=- # the host that the command is about
 
 # The commands, and the options that each accepts besides --dry-run and --yes.
@@ -90,7 +93,7 @@ if [ "$subject" = resolver ]; then
     )
 else
     declare -A options_of=(
-        [init]='--json --days --resolver --verify --server --token-file'
+        [init]='--json --days --restore --force --resolver --verify --server --token-file'
         [invite]='--server --node --host --write --read --with-ca-key --days'
         [join]='--json --max-wait --force --resolver --verify --server --token-file'
         [leave]='--force'
@@ -156,6 +159,9 @@ read_option_with_value() { # OPTION VALUE
         check_value "$1" "$2" "$scope" "names or prefixes, such as 'web,api-*'"
         read_scope+=${read_scope:+,}$2
         ;;
+    *--restore)
+        backup_file=$2
+        ;;
     *--days)
         check_value "$1" "$2" '[1-9][0-9]{0,3}' "a number from 1 to 9999"
         certificate_days=$2
@@ -185,7 +191,7 @@ read_arguments() {
         --purge) with_purge=yes given_options+=("$1") ;;
         --resolver) with_resolver=yes given_options+=("$1") ;;
         --with-ca-key) with_ca_key=yes given_options+=("$1") ;;
-        --server | --node | --host | --write | --read | --days | --max-wait | --verify | --token-file)
+        --server | --node | --host | --write | --read | --days | --max-wait | --restore | --verify | --token-file)
             [[ ${2:-} == [!-]* ]] || usage_error "$1 needs a value"
             given_options+=("$1")
             read_option_with_value "$1" "$2"
@@ -215,6 +221,7 @@ check_command() {
         is_among "$option" "${options_of[$command]}" || usage_error "$option does not apply to $command"
     done
     [ ${#verified_names[@]} -eq 0 ] || [ -n "$with_resolver" ] || usage_error "--verify needs --resolver"
+    [ "$command" != init ] || [ -z "$is_forced" ] || [ -n "$backup_file" ] || usage_error "init --force needs --restore"
 }
 
 command_etcdctl() {

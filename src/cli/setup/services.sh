@@ -8,6 +8,7 @@ client_config=$etc/client.conf.d/cluster.conf
 agent_drop_in=rollcall-agent.service.d/cluster.conf
 refresh_unit=rollcall-cluster-refresh
 was_open=$state/was-open # rollcalld remembers that it was closed, which `leave` must undo
+restoring=$state/restoring # the backup of an unfinished `init --restore`; DNS is closed to other hosts meanwhile
 replace_request=/run/rollcall/replace # see ExecReload in rollcalld.service
 
 # ── the operator's settings ──
@@ -63,12 +64,17 @@ add_listener() {
 print_node_config() {
     local dns registry
     dns=$(setting dns listen 127.0.0.1:53)
+    if [ -e "$restoring" ]; then
+        dns=$(grep -oE '(127\.[0-9.]+|\[::1\]):[0-9]+' <<<"$dns" | paste -s -d ,) || dns=127.0.0.1:0
+    else
+        dns=$(add_listener "$dns" "$address" 53)
+    fi
     registry=$(setting registry listen "127.0.0.1:$registry_port, unix:/run/rollcall/rollcall.sock")
     cat <<END
 $generated
 # The listen options are your own, with this host's address added.
 [dns]
-listen = $(add_listener "$dns" "$address" 53)
+listen = $dns
 
 [access]
 closed = yes
@@ -167,9 +173,9 @@ start_node() {
     wait_for_node
 }
 
-# with_private_node FUNCTION: runs the function while a second rollcalld uses etcd under this node's name. That process
-# has a password of its own, which as_private_admin presents, and no listener that clients know.
-with_private_node() {
+# with_private_server FUNCTION OPTION...: runs the function while a second rollcalld runs with these options. That
+# process has a password of its own, which as_private_admin presents, and no listener that clients know.
+with_private_server() {
     local directory=$run/private pid
     rm -rf "$directory"
     install -d -m 700 -o rollcall "$directory"
@@ -179,19 +185,23 @@ with_private_node() {
     local options=(
         "server.state_dir=$directory" dns.listen=127.0.0.1:0 dns.dnstap= http.listen= http.tls_listen=
         access.closed=yes "registry.listen=unix:$directory/socket" "registry.password_file=$directory/password"
-        registry.services_dir= store.type=etcd store.path= "etcd.node=$name" etcd.tls=yes etcd.import= etcd.export=
-        "access.tokens=$directory/tokens"
-        "etcd.address=$(endpoint "$address" "$registry_port")" "etcd.endpoints=$(endpoint "$address" "$client_port")"
-        "etcd.ca_file=$state/ca.pem" "etcd.cert_file=$state/node.pem" "etcd.key_file=$state/node.pem"
+        registry.services_dir= store.path= etcd.import= etcd.export= "access.tokens=$directory/tokens" "${@:2}"
     )
     # timeout forwards the signal that it receives when this script dies.
     setpriv --pdeathsig TERM timeout 1h rollcalld -c "$main_config" "${options[@]/#/--option=}" &>"$run/private.log" &
     pid=$!
-    retry 60 "start a temporary node; see $run/private.log" as_private_admin token list
+    retry 60 "start a temporary server; see $run/private.log" as_private_admin token list
     "$1"
     kill $pid
     wait $pid || :
     rm -rf "$directory"
+}
+
+# Makes that process use etcd under this node's name.
+with_private_node() { # FUNCTION
+    with_private_server "$1" store.type=etcd "etcd.node=$name" etcd.tls=yes \
+        "etcd.address=$(endpoint "$address" "$registry_port")" "etcd.endpoints=$(endpoint "$address" "$client_port")" \
+        "etcd.ca_file=$state/ca.pem" "etcd.cert_file=$state/node.pem" "etcd.key_file=$state/node.pem"
 }
 
 as_private_admin() { ask_socket "$run/private/socket" "$run/private/password" "$@"; }

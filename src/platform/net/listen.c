@@ -71,17 +71,11 @@ bool listen_is_missing(const struct config_listen *at)
 {
     if (at->is_unix)
         return false;
-    struct config_listen any_port = *at;
-    any_port.port = 0;
     struct listen_address address;
-    listen_address(&any_port, &address);
-    int fd = socket(address.addr.ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    if (fd < 0)
-        return false;
-    int rc = bind(fd, (struct sockaddr *)&address.addr, address.len);
-    bool is_missing = rc != 0 && errno == EADDRNOTAVAIL;
-    close(fd);
-    return is_missing;
+    union socket_address ip;
+    listen_address(at, &address);
+    memcpy(&ip, &address.addr, sizeof(ip));
+    return socket_address_is_missing(ip);
 }
 
 /* Returns true for fe80::/10. */

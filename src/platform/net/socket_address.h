@@ -3,6 +3,7 @@
 #ifndef PLATFORM_NET_SOCKET_ADDRESS_H
 #define PLATFORM_NET_SOCKET_ADDRESS_H
 
+#include <errno.h>
 #include <netinet/in.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -62,6 +63,18 @@ static inline bool socket_address_source(union socket_address to, struct ip_endp
         out->port = ntohs(to.v4.sin_port);
     }
     return has_route;
+}
+
+/* Returns true if no interface of this host has the address. The port does not count. */
+static inline bool socket_address_is_missing(union socket_address at)
+{
+    int fd = socket(at.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0)
+        return false;
+    at.v4.sin_port = 0;
+    bool is_missing = bind(fd, &at.any, sizeof(at)) != 0 && errno == EADDRNOTAVAIL;
+    close(fd);
+    return is_missing;
 }
 
 /* Makes an IPv6 socket avoid temporary source addresses, which last only days (RFC 8981). Call it before connect. */

@@ -16,7 +16,7 @@ FAKES = Path(__file__).resolve().parents[1] / "fakes"
 COMMAND_TIMEOUT_S = 120
 
 BOOT = """
-mount -t tmpfs tmpfs /run && mount -t tmpfs tmpfs /var/lib
+mount -t tmpfs tmpfs /run && mount -t tmpfs tmpfs /var/lib && mount -t tmpfs tmpfs /var/backups
 mkdir -m 777 /run/units /run/upper /run/work && chmod 755 /run/upper
 mount -t overlay -o lowerdir=/etc,upperdir=/run/upper,workdir=/run/work overlay /etc
 [ "$ETC" = /etc/rollcall ] || mount -t tmpfs tmpfs "${ETC%/*}"

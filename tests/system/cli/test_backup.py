@@ -201,3 +201,86 @@ def test_service_named_like_a_keyword(server):
     s.call("REGISTER", "consistent", "10.0.0.1", 80, "TTL", 0)
     assert "10.0.0.1" in s.cli("ls", "consistent").stdout
     assert "registered 1 instance" in restore(other, backup(s))
+
+
+def test_the_backup_of_a_lost_store_survives_the_next_backup(server):
+    lost, new = server(), server()
+    fill(lost)
+    path = pathlib.Path(backup(lost))
+    good = path.read_text()
+    new.call("REGISTER", "returned", "10.0.0.1", 80)
+    assert "is from another store" in new.cli("backup", path).stderr
+    assert not new.cli("backup", path).stderr
+    [kept] = path.parent.glob("backup.json.*")
+    assert (kept.read_text(), kept.stat().st_mode & 0o777) == (good, 0o600)
+    assert "returned" in path.read_text()
+
+
+def rotate(s, directory, status=0):
+    """Returns the names of the files that the command has added, and its error output."""
+    before = set(directory.glob("*"))
+    done = s.cli("backup", "--rotate", directory, check=False)
+    assert done.returncode == status, done.stderr
+    return [path.name for path in set(directory.glob("*")) - before], done.stderr
+
+
+def old_backups(directory, *registries):
+    """Creates a file for each day, the oldest first."""
+    names = [f"rollcall-202001{day:02}T000000Z-{registry * 16}.json" for day, registry in enumerate(registries, 1)]
+    for name in names:
+        (directory / name).write_text("old")
+    return names
+
+
+def test_rotation_keeps_seven_backups_and_the_newest_of_five_stores(server, tmp_path):
+    s = server()
+    fill(s)
+    old = old_backups(tmp_path, *"aabbccdd", *"e" * 9)
+    others = ["notes", "rollcall.json", old[0] + ".gz", "rollcall-2020T0Z-a.json"]
+    for name in others:
+        (tmp_path / name).write_text("the operator's")
+    [new], _ = rotate(s, tmp_path)
+    assert {path.name for path in tmp_path.iterdir()} == {new, *old[-6:], old[7], old[5], old[3], *others}
+    assert "registered 4 instances" in restore(server(), tmp_path / new)
+
+
+def test_rotation_overwrites_nothing_and_is_private(server, tmp_path):
+    s, directory = server(), tmp_path / "new"
+    fill(s)
+    for _ in range(3):
+        [new], _ = rotate(s, directory)
+        assert (directory / new).stat().st_mode & 0o777 == 0o600
+    assert directory.stat().st_mode & 0o777 == 0o700
+
+
+def test_rotation_keeps_a_new_backup_that_looks_older_than_the_others(server, tmp_path):
+    s = server()
+    fill(s)
+    for name in old_backups(tmp_path, *"abcdefab"):
+        (tmp_path / name).rename(tmp_path / name.replace("2020", "2999"))
+    assert rotate(s, tmp_path)[0]
+
+
+def test_rotation_deletes_nothing_without_a_new_backup(server, tmp_path):
+    s = server()
+    old = old_backups(tmp_path, *"a" * 9)
+    assert rotate(s, tmp_path, TOO_FEW)[0] == []
+    fill(s)
+    s.cli("-s", f"unix:{s.unix_path}", "token", "create", "ops", "admin", "--yes")
+    added, error = rotate(s, tmp_path, TOO_FEW)
+    assert added == [] and "needs an admin token" in error
+    s.stop()
+    rotate(s, tmp_path, UNREACHABLE)
+    assert sorted(path.name for path in tmp_path.iterdir()) == old
+
+
+@pytest.mark.parametrize("used_kb", [890, 1000])
+def test_rotation_leaves_room_for_the_store(server, small_disk, used_kb):
+    s = server()
+    for n in range(300):
+        s.call("REGISTER", f"s{n}", "10.0.0.1", 80, "TTL", 0, "META", "note", "x" * 200)
+    (small_disk / "store").write_bytes(b"x" * used_kb * 1024)
+    assert "nearly full" in rotate(s, small_disk, REFUSED)[1]
+    assert [path.name for path in small_disk.iterdir()] == ["store"]
+    (small_disk / "store").unlink()
+    assert rotate(s, small_disk)[0]

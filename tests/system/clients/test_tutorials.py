@@ -422,21 +422,24 @@ def test_tls(terminal, guide):
 
 
 @pytest.mark.extended
-def test_upgrades_and_backups(terminal, guide):
+def test_upgrades(terminal, guide):
     terminal.start_server()
-    terminal.run("rollcall register web 10.0.0.5 80 --ttl 0")
-    guide.run("rollcalld -c")
+    guide.finish()
     terminal.wait("cat rollcalld.log", "... event=upgrade_started ...")
-    guide.run("rollcall restore /var")
 
-    terminal.run("ip address add 10.0.0.1 dev lo && mkdir other")
-    terminal.start("rollcalld --dev --registry 10.0.0.1:5380 --http 127.0.0.1:0 -o registry.insecure=yes"
-                   " -o store.type=sqlite -o store.path=$PWD/other/registry.db")
-    terminal.wait("rollcall -s 10.0.0.1 ls")
-    terminal.run("ROLLCALL_SERVER=10.0.0.1 " + guide.take("rollcall restore moving.json"))
-    terminal.stop()
 
+@pytest.mark.extended
+def test_backups(terminal, guide):
+    terminal.start_server()
+    terminal.run("""rollcall register web 10.0.0.5 80 --id one --ttl 0 && rollcall backup --rotate /var/backups/rollcall &&
+        rollcall deregister web one""")
+    guide.run("sudo rollcall restore --deregistered")
+    serves(terminal, "web", "10.0.0.5")
+    terminal.stop_server()
+
+    terminal.run("mkdir other && cp /var/lib/rollcall/registry.db other")
     terminal.run("cp other/registry.db . && head -c 24 /dev/zero | dd of=registry.db conv=notrunc")
+    guide.take("sudo rollcall restore")  # make check-cluster runs it, among the other steps for a standalone server
     guide.finish()
     terminal.start("rollcalld --dev --registry 127.0.0.1:0 --http 127.0.0.1:0 -o store.type=sqlite"
                    " -o store.path=$PWD/registry.db")

@@ -1,5 +1,5 @@
 """The previous release takes over what today's servers, and the clients on their hosts, have stored; see "Go back" in
-docs/upgrades-and-backups.md. test_drill.py judges the lookups meanwhile."""
+docs/upgrades.md. test_drill.py judges the lookups meanwhile."""
 
 import json
 import os

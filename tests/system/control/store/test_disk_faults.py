@@ -7,7 +7,6 @@ import os
 import random
 import re
 import sqlite3
-import subprocess
 import threading
 
 import pytest
@@ -318,18 +317,6 @@ def start_fails(server, *words):
     assert "status 1" in text, text
     for word in words:
         assert word.lower() in text.lower(), f"no {word!r} in {text}"
-
-
-@pytest.fixture
-def small_disk(tmp_path):
-    """A file system of 1 MB that a test may fill."""
-    directory = tmp_path / "disk"
-    directory.mkdir()
-    if os.geteuid() != 0 or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m,nr_inodes=100", "rollcall-test", directory],
-                                           capture_output=True, check=False).returncode != 0:
-        pytest.skip("mounting a tmpfs requires root")
-    yield directory
-    subprocess.run(["umount", "-l", directory], check=True)
 
 
 def fill(path):

@@ -1,0 +1,113 @@
+# init --restore: a new cluster with the contents of a backup. See "From a backup" in docs/design/setup.md.
+
+restored=$stamps/restored # the checksum of the backup from which this cluster was built
+hold_min_s=10             # Every agent tries again within this time, also one that the backup does not know.
+hold_max_s=60
+
+is_restoring() { [ -e "$restoring" ] || [ -n "$backup_file" ]; }
+
+try_backup() { as_own_admin restore --dry-run --json -- "$backup_file" >"$tmp/trial" || :; }
+
+# A few invalid records must not prevent a recovery. Without its settings, the cluster might serve another domain.
+check_backup() {
+    local settings
+    [ -f "$backup_file" ] && [ -r "$backup_file" ] || fail "cannot read the backup $backup_file"
+    with_private_server try_backup store.type=memory
+    grep -q '^{"event":"checked"' "$tmp/trial" || fail "$backup_file is not a usable backup; nothing has changed"
+    cp "$backup_file" "$tmp/backup.json"
+    check_shared_rights
+    settings=$(jq -r '.settings // ""' "$tmp/backup.json" | sed 1d)
+    if [ -n "$settings" ] && ! grep -q '^{"event":"settings","outcome":"restored"' "$tmp/trial"; then
+        fail "the backup's shared settings do not suit this host's $main_config; nothing has changed"
+    fi
+}
+
+check_old_ca_key() {
+    if [ -e "$ca_key" ]; then
+        openssl x509 -in "$ca_key" -noout &>/dev/null && openssl pkey -in "$ca_key" -noout &>/dev/null ||
+            fail "$ca_key is not a CA key with its certificate; nothing has changed"
+    elif ! has_certificates && [ -z "$is_forced" ]; then
+        fail "the hosts trust only the old CA, so put your copy of its key at $ca_key." \
+            "If there is none, add --force; every host must then leave, and be invited again"
+    fi
+}
+
+describe_backup() {
+    jq -r '
+        def age: (now - (.backup.time | fromdate)) / 3600 | floor
+            | if . < 48 then "\(.) hours" else "\(. / 24 | floor) days" end;
+        def section($heading): select(length > 0)
+            | $heading, "  \(.[:20][])", (length - 20 | select(. > 0) | "  and \(.) more");
+        "The backup is from \(.backup.time), \(age) ago.",
+        ([(.overrides[]?.host // empty | "host \(.)"), (.services[] | select(.draining) | "\(.name) \(.id)")]
+            | section("It has these drains, which may have ended since:")),
+        ([.services[] | select(.lease == null and .checks == null) | "\(.name) \(.id) at \(.address)"]
+            | section("It has these permanent instances without a check, which may be gone:"))' "$tmp/backup.json" >&2
+    say "warning: tokens that were revoked since then are valid again, and hosts invited since then need new invitations."
+}
+
+# Keeps the identity and the certificates. Without the stamps, every service is started anew.
+discard_cluster() {
+    systemctl stop rollcalld
+    set_etcd_data_aside
+    rm -rf "$etcd_bootstrap" "$node_config" "$partial_copy" "$stamps"
+}
+
+is_restored_already() { [ "$(sha256sum <"$backup_file")" = "$(cat "$restored" 2>/dev/null)" ] && [ -z "$is_forced" ]; }
+
+# Validates --restore. Sets `replaces_cluster` if this host's cluster must make way.
+replaces_cluster=''
+plan_rebuild() {
+    local each
+    check_backup
+    if is_restored_already; then
+        backup_file=''
+        return
+    fi
+    check_old_ca_key
+    describe_backup
+    if [ -e "$restoring" ]; then
+        cmp -s "$restoring" "$backup_file" ||
+            fail "the restore of another backup is unfinished; complete it with init, or undo it with leave"
+    elif has_identity; then
+        [ "$role" = server ] || fail "this host has joined a cluster; run sudo rollcall cluster leave first"
+        for each in "${servers[@]}"; do
+            ! member_responds "$each" || fail "etcd is running on $each. To add what the cluster lacks, run" \
+                "sudo rollcall restore $backup_file. To replace the cluster, first stop etcd on all servers"
+        done
+        confirm "This host will become the only server, with the data of $backup_file.
+If its etcd still has its data, use sudo rollcall cluster restore instead."
+        replaces_cluster=yes
+    fi
+    servers=("$address")
+}
+
+begin_rebuild() {
+    [ -z "$replaces_cluster" ] || step "set the present cluster aside" discard_cluster
+    ensure "keep the backup until it is restored" put "$restoring" 600 <"$backup_file"
+}
+
+# Status 1 means that single records were rejected.
+load_backup() {
+    local status=0
+    as_own_admin restore --deregistered "$restoring" >/dev/null || status=$?
+    [ $status -le 1 ] || fail "cannot restore the backup; repeat the command"
+    [ $status -eq 0 ] || : >"$tmp/incomplete"
+}
+
+list_starting_services() { as_admin ls --json | jq -r '[.[] | select(.states.starting) | .name] | join(" ")'; }
+
+# An empty response would replace the addresses that the hosts have kept since the loss.
+open_dns() {
+    local begin starting
+    begin=$(uptime_s)
+    sleep $hold_min_s
+    while starting=$(list_starting_services) && [ -n "$starting" ] && [ "$(uptime_s)" -lt $((begin + hold_max_s)) ]; do
+        sleep 1
+    done
+    [ -z "$starting" ] || say "warning: these services still have instances without a check result: $starting"
+
+    sha256sum <"$restoring" | put "$restored" 600
+    rm -f "$stamps/node" "$restoring" # The first listener may change, so the node restarts.
+    start_node
+}

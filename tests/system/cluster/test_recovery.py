@@ -1,0 +1,216 @@
+"""The commands of docs/backups.md that rebuild or move a cluster, with real servers, etcd members and agents."""
+
+import json
+import re
+
+import pytest
+
+import hosts
+from fake_systemd_host import create_servers
+from waiting import wait_until
+
+pytestmark = pytest.mark.third_party
+
+RESTORE = "rollcall cluster init --restore /run/backup.json"
+NEW_ADDRESS = f"{hosts.NETWORK}99"
+
+
+def serve(host, service, port):
+    """Starts a listener, which the host's agent registers and the servers check."""
+    host.run(f"setsid nc -lk {port} </dev/null &>/dev/null &")
+    definition = {"name": service, "port": port, "check": {"tcp": f"{host.address}:{port}", "interval": "2s"}}
+    host.path(f"/etc/rollcall/services.d/{service}.json").write_text(json.dumps({"service": definition}))
+
+
+def save(server):
+    """Returns what the guide says to copy to another machine."""
+    server.run("rollcall backup --rotate /var/backups/rollcall")
+    return (max(server.path("/var/backups/rollcall").iterdir()).read_text(),
+            server.path(f"{server.state}/ca-key.pem").read_text())
+
+
+def reinstall(boot, server, backup, ca_key):
+    """Returns a new machine with the address of `server`, on which the package has started an empty server."""
+    server.power_off()
+    [new] = boot(server.name)
+    new.run("systemctl start rollcalld; cat >/run/backup.json", backup)
+    if ca_key is not None:
+        new.run(f"install -D -m 600 /dev/stdin {new.state}/ca-key.pem", ca_key)
+    return new
+
+
+def watch_responses(host, server, *services):
+    """Returns a function that gets the numbers of addresses in all responses that would replace a cached one."""
+    names = " ".join(f"{service}.service.local" for service in services)
+    host.run(f"""setsid bash -c 'while sleep 0.05; do dig +tries=1 +time=1 @{server.address} {names} |
+        grep -A 1 -E "status: (NOERROR|NXDOMAIN)" | grep -o "ANSWER: [0-9]*"; done' </dev/null &>/run/lookups &""")
+    wait_until(lambda: host.path("/run/lookups").read_text())
+    return lambda: set(re.findall(r"\d+", host.path("/run/lookups").read_text()))
+
+
+def change_address(host):
+    host.run(f"ip address flush dev eth0; ip address add {NEW_ADDRESS}/24 dev eth0")
+    host.address = NEW_ADDRESS
+
+
+def alerts(server):
+    return [alert["id"] for alert in json.loads(server.run("rollcall alerts --json").stdout)]
+
+
+def test_a_rebuilt_server_sends_no_empty_response(boot):
+    a, app = boot("a", "app")
+    create_servers(a)
+    app.join(a, "invite --host app --write web,old")
+    serve(app, "web", 80)
+    serve(app, "old", 81)
+    a.run(f"""rollcall register db {app.address} 80 --ttl 0 --check tcp://:80
+        rollcall register printer 10.0.0.9 631 --ttl 0
+        rollcall register db 10.0.0.8 80 --id spare --ttl 0; rollcall drain db spare
+        printf '[dns]\\nttl = 3s\\n' | rollcall config apply -""")
+    wait_until(lambda: app.resolve(a, "web") and app.resolve(a, "old") and app.resolve(a, "db"))
+    saved = save(a)
+    responses = watch_responses(app, a, "web", "db", "printer")
+
+    a = reinstall(boot, a, *saved)
+    app.path("/etc/rollcall/services.d/old.json").unlink()
+    output = a.run(RESTORE).stderr
+    assert "0 hours ago" in output and "new invitations" in output and "revoke its" not in output
+    assert "may have ended since:\n  db spare\n" in output and "  printer 10-0-0-9-631 at 10.0.0.9\n" in output
+
+    assert app.resolve(a, "web") == app.resolve(a, "db") == [app.address]
+    assert app.resolve(a, "old") == [] and alerts(a) == []
+    assert "ttl = 3s" in a.run("rollcall config show").stdout
+    app.run("rollcall register web 10.0.0.7 80 --ttl 0 --check tcp://:80")
+    assert responses() == {"1"}
+    assert "Nothing has changed" in a.run(RESTORE).stderr
+
+
+def test_a_bad_backup_changes_nothing(boot):
+    [a] = boot("a")
+    create_servers(a)
+    a.run("rollcall register db 10.0.0.9 80 --ttl 0; rollcall cluster etcdctl snapshot save /run/etcd.db")
+    backup, ca_key = save(a)
+    snapshot = a.path("/run/etcd.db").read_bytes()
+    assert "rollcall restore /run/backup.json" in a.refusal(f"cp /var/backups/rollcall/* /run/backup.json; {RESTORE}")
+
+    a = reinstall(boot, a, backup, None)
+    assert "put your copy of its key at" in a.refusal(RESTORE)
+    assert not a.path(a.state).exists()
+
+    a.run(f"install -D -m 600 /dev/stdin {a.state}/ca-key.pem", ca_key)
+    newer = backup.replace('"version": 1', '"version": 2')
+    for content in b"", snapshot, b'{"services": []}', backup[:-20].encode(), newer.encode():
+        a.path("/run/backup.json").write_bytes(content)
+        assert "nothing has changed" in a.refusal(RESTORE)
+    assert "cannot read" in a.refusal("rollcall cluster init --restore /run/missing.json")
+    a.path("/run/backup.json").write_text(backup)
+    assert "would start etcd" in a.run(f"{RESTORE} --dry-run").stderr
+    assert [path.name for path in a.path(a.state).iterdir()] == ["ca-key.pem"]
+
+
+@pytest.mark.parametrize("step", [
+    pytest.param("start etcd", marks=pytest.mark.soak),
+    pytest.param("create this host", marks=pytest.mark.soak),
+    pytest.param("run rollcalld as a node", marks=pytest.mark.soak),
+    "wait up to",
+])
+def test_an_interrupted_rebuild_is_repeated(boot, step):
+    a, app = boot("a", "app")
+    create_servers(a)
+    app.join(a, "invite --host app --write web")
+    serve(app, "web", 80)
+    wait_until(lambda: app.resolve(a, "web"))
+    saved = save(a)
+    responses = watch_responses(app, a, "web")
+
+    a = reinstall(boot, a, *saved)
+    a.run(f"setsid {RESTORE} &>/run/output & echo $! >/run/group")
+    wait_until(lambda: f"- {step}" in a.path("/run/output").read_text(), deadline=60)
+    a.run("kill -KILL $(cat /run/group)")
+    wait_until(lambda: a.attempt(RESTORE).returncode == 0)
+    assert app.resolve(a, "web") == [app.address] and responses() == {"1"}
+
+
+def test_a_cluster_is_rebuilt_on_a_server_whose_etcd_has_lost_its_data(boot):
+    a, b, app = boot("a", "b", "app")
+    create_servers(a, b)
+    app.join(a, "invite --host app --write web")
+    a.run("rollcall register db 10.0.0.9 80 --ttl 0")
+    backup, ca_key = save(a)
+    a.power_off()
+    b.run("systemctl stop etcd; rm -r /var/lib/etcd/rollcall; cat >/run/backup.json", backup)
+    b.run(f"install -m 600 /dev/stdin {b.state}/ca-key.pem; {RESTORE} --yes", ca_key)
+
+    app.run(f"rollcall cluster refresh {b.address}")
+    app.add_service("web")
+    wait_until(lambda: app.resolve(b, "web") == [app.address])
+    assert app.resolve(b, "db") == ["10.0.0.9"]
+    [a] = boot("a")
+    a.join(b, f"invite --server a={a.address}")
+    b.wait_for_servers("a", "b")
+
+
+def test_a_restore_leaves_out_what_a_connected_agent_no_longer_has(boot):
+    a, app = boot("a", "app")
+    create_servers(a)
+    app.join(a, "invite --host app --write web,old")
+    serve(app, "web", 80)
+    serve(app, "old", 81)
+    wait_until(lambda: app.resolve(a, "web") and app.resolve(a, "old"))
+    backup, _ = save(a)
+    app.path("/etc/rollcall/services.d/old.json").unlink()
+    wait_until(lambda: not app.resolve(a, "old"))
+    of_another_store = re.sub('"registry": "[0-9a-f]+"', f'"registry": "{"0" * 16}"', backup)
+    assert "skipped 1 instance" in a.run("rollcall restore -", of_another_store).stdout
+
+
+def test_the_only_server_moves_to_a_new_address(boot):
+    a, b, app = boot("a", "b", "app")
+    create_servers(a)
+    app.join(a, "invite --host app --write web")
+    a.run("rollcall register db 10.0.0.9 80 --ttl 0")
+    change_address(a)
+    assert "sudo rollcall cluster init\n" in a.attempt("rollcall doctor").stdout
+    assert f"cluster init a={a.address}" in a.refusal(f"rollcall cluster replace a={a.address}")
+
+    app.run(re.search("on every other host: sudo (.*)", a.run("rollcall cluster init").stderr)[1])
+    app.add_service("web")
+    wait_until(lambda: app.resolve(a, "web") == [app.address])
+    assert app.resolve(a, "db") == ["10.0.0.9"] and alerts(a) == []
+    assert "Nothing has changed" in a.run("rollcall cluster init").stderr
+    b.join(a, f"invite --server b={b.address}")
+    a.wait_for_servers("a", "b")
+
+
+@pytest.mark.parametrize("command", ["init", pytest.param(f"replace a={NEW_ADDRESS}", marks=pytest.mark.soak)])
+def test_the_first_of_three_servers_is_told_how_to_move(boot, command):
+    a, b, c = boot("a", "b", "c")
+    create_servers(a, b, c)
+    a.run("rollcall cluster refresh")
+    change_address(a)
+    steps = a.refusal(f"rollcall cluster {command}")
+    read_key, other, write_key = re.search(r"sudo (cat .*) \| ssh (\S+) sudo (.*)", steps).groups()
+    [other] = [host for host in (b, c) if host.address == other]
+    other.run(write_key, a.run(read_key).stdout)
+    a.join(other, re.search(r"sudo rollcall cluster (replace .*) \| ssh", steps)[1])
+    other.wait_for_servers("a", "b", "c")
+
+
+def test_doctor_names_missing_backups(boot):
+    def warns():
+        return "has written no backup" in a.attempt("rollcall doctor").stdout
+
+    [a] = boot("a")
+    link = "/etc/systemd/system/timers.target.wants/rollcall-backup.timer"
+    a.run(f"systemctl start rollcalld; mkdir -p $(dirname {link}); ln -sf timer {link}; touch -h -d '9 days ago' {link}")
+    assert not warns(), "there is nothing to save"
+    a.run("rollcall register db 10.0.0.9 80 --ttl 0")
+    assert warns()
+    a.run("rollcall backup --rotate /var/backups/rollcall; touch -d '2 days ago' /var/backups/rollcall/*")
+    assert not warns()
+    a.run("touch -d '3 days ago' /var/backups/rollcall/*")
+    assert warns()
+    a.run(f"touch -h {link}")
+    assert not warns(), "the timer is new"
+    a.run(f"rm {link}")
+    assert not warns()
