@@ -65,7 +65,8 @@ static void describe_failing_member(const char *info, const char *endpoint, cons
     struct host_port at;
     struct buf text = {0};
     buf_printf(&text, "etcd %s is not responding (run `sudo systemctl start etcd` on its host", endpoint);
-    if (server_info_number(info, "fresh") == 1 && host_port_split(endpoint, "0", &at)) {
+    bool do_others_have_quorum = server_info_number(info, "fresh") == 1 && server_info_number(info, "members") > 2;
+    if (do_others_have_quorum && host_port_split(endpoint, "0", &at)) {
         find_node_name(info, at.host, name);
         buf_printf(&text,
                    "; if it keeps failing, run `sudo rollcall cluster replace %s=%s | ssh %s sudo rollcall cluster "

@@ -13,7 +13,7 @@
 #include "base/minmax.h"
 #include "daemon/server.h"
 
-#define REMEDY       "run `sudo rollcall doctor` on the server's host"
+#define REMEDY       "see `sudo rollcall doctor` or the log on the server's host"
 #define PAUSE_FACTOR 200 /* Loading blocks the control thread, so a pause this many times as long follows it. */
 
 static void load_files_again(struct server *s)
@@ -27,11 +27,15 @@ static void load_files_again(struct server *s)
         return;
     }
 
-    if (err_line(&e) != 0)
+    char *path = strstr(e.text, " /");
+    const char *position = "a file";
+    if (err_line(&e) != 0) {
         *strstr(e.text, ": ") = '\0';
-    else
-        strcpy(e.text, "a file");
-    err_set(&a->reason, ERR_BADARG, "%.120s is invalid or unreadable, so the next start will fail; " REMEDY, e.text);
+        position = e.text;
+    } else if (path != NULL) {
+        position = strtok_r(path, " :", &path);
+    }
+    err_set(&a->reason, ERR_BADARG, "%.120s is invalid or unreadable, so the next start will fail; " REMEDY, position);
 }
 
 static void judge(struct server *s)
@@ -75,5 +79,5 @@ void file_alert_self_check(struct server *s)
                                 .severity = SEVERITY_WARNING,
                                 .updates_reason = true,
                                 .reason = a->reason.code != 0 ? a->reason.text : NULL};
-    alerting_report(s->alerting, &c);
+    alerting_delegate(s->alerting, &c);
 }

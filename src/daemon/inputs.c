@@ -85,7 +85,12 @@ static int add_permission_hint(int rc, struct err *e)
 {
     const struct group *group = getgrgid(getegid());
     size_t len = strlen(e->text);
-    if (strcasestr(e->text, strerror(EACCES)) != NULL)
+    if (strcasestr(e->text, strerror(EACCES)) == NULL)
+        return rc;
+
+    if (strstr(e->text, " /home/") != NULL || strstr(e->text, " /root/") != NULL)
+        snprintf(e->text + len, sizeof(e->text) - len, "; the systemd unit hides home directories, so move the file");
+    else
         snprintf(e->text + len, sizeof(e->text) - len,
                  "; give the server's user access to it and its directories (chgrp %s, chmod g+rX)",
                  group != NULL ? group->gr_name : "GROUP");

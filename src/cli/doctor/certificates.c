@@ -1,6 +1,8 @@
 /* Checks for certificates that expire. */
 #include "cli/doctor/doctor.h"
 
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -59,8 +61,26 @@ static void check_lifetimes(struct doctor *d)
                       has_ca_key ? "here" : "on the server that has the CA key");
 }
 
+/* A running program keeps the certificate that it has loaded. */
+static void check_file(struct doctor *d, const char *path)
+{
+    char command[PATH_MAX];
+    snprintf(command, sizeof(command), "openssl x509 -checkend 0 -in '%s' >/dev/null 2>&1", path);
+    if (system(command) == 0)
+        return;
+    buf_puts(&d->advice, RENEWAL_ADVICE);
+    doctor_report(d, DOCTOR_ERROR, "%s is missing or has expired", path);
+}
+
 void doctor_certificates(struct doctor *d)
 {
+    struct cluster_identity self;
+    if (d->root[0] == '\0' && geteuid() == 0 && doctor_read_identity(d, &self)) {
+        if (strcmp(self.role, "host") != 0)
+            check_file(d, CLUSTER_DIR "/node.pem");
+        if (strcmp(self.role, "server") == 0)
+            check_file(d, CLUSTER_DIR "/member.pem");
+    }
     doctor_repeat_alerts(d, "certificate");
     check_lifetimes(d);
 }

@@ -21,8 +21,11 @@
 #define ONLY_ERRORS " 2>&1 >/dev/null </dev/null"
 
 /* Returns the part of a program's line of output that describes an invalid file, or NULL. */
-static const char *error_in(const char *line)
+static const char *error_in(char *line)
 {
+    char *impact = strstr(line, " impact=");
+    if (impact != NULL)
+        *impact = '\0';
     const char *logged = strstr(line, " level=error event=service_file reason=");
     if (logged != NULL)
         return strstr(logged, "reason=") + strlen("reason=");
@@ -48,7 +51,7 @@ static bool passes(struct doctor *d, const char *program, const char *command)
 
     const size_t n_before = d->n_findings;
     char *rest = NULL;
-    const char *line = has_failed && output.len > 0 ? strtok_r((char *)output.data, "\n", &rest) : NULL;
+    char *line = has_failed && output.len > 0 ? strtok_r((char *)output.data, "\n", &rest) : NULL;
     for (; line != NULL && d->n_findings < n_before + ERRORS_MAX; line = strtok_r(NULL, "\n", &rest)) {
         const char *error = error_in(line);
         if (error == NULL)
@@ -83,7 +86,7 @@ static void test_own_files(struct doctor *d)
     bool is_running_here = d->is_server_local && path[0] == '/';
     if (!is_running_here)
         strcpy(path, ROLLCALL_CONFIG);
-    bool has_server = access(path, F_OK) == 0;
+    bool has_server = is_running_here || access(path, F_OK) == 0;
     const char *command =
         is_running_here && doctor_is_dev(d) ? TEST_SERVER "--dev" ONLY_ERRORS : TEST_SERVER ONLY_ERRORS;
     if (has_server && !server_passes(d, "rollcalld", path, command))

@@ -292,11 +292,23 @@ static bool has_resolver_without_servers(const struct doctor *d)
     return is_unanswered;
 }
 
+/* Returns true, after adding the advice, if `error` is about an expired certificate of `rollcall cluster`. */
+static bool advise_renewal(struct doctor *d, const char *error)
+{
+    struct cluster_identity self;
+    if (strstr(error, "certificate") == NULL || strstr(error, "expired") == NULL || !doctor_read_identity(d, &self))
+        return false;
+    buf_puts(&d->advice, RENEWAL_ADVICE);
+    return true;
+}
+
 /* Reports that INFO could not be fetched. After a connection failure, looks for a name server with which the other
  * checks can continue. If there is one, it becomes d->address and the finding is a warning instead of an error. */
 static void report_unreachable(struct doctor *d, const struct err *e)
 {
-    if (e->code != ERR_IO) {
+    if (advise_renewal(d, e->text)) {
+        doctor_report(d, DOCTOR_ERROR, "%s", e->text);
+    } else if (e->code != ERR_IO) {
         buf_printf(&d->advice, "Use --token-file FILE to authenticate, or --dns ADDRESS to check only DNS.\n");
         doctor_report(d, DOCTOR_ERROR, "%s", e->text);
     } else if (has_resolver_without_servers(d)) {
@@ -552,7 +564,8 @@ void doctor_etcd(struct doctor *d)
     server_info_field(cluster, "fresh", fresh, sizeof(fresh));
     server_info_field(cluster, "etcd_failing", failing, sizeof(failing));
     if (strcmp(fresh, "0") == 0) {
-        buf_puts(&d->advice, ETCD_ADVICE);
+        if (!advise_renewal(d, failing))
+            buf_puts(&d->advice, ETCD_ADVICE);
         doctor_report(d, DOCTOR_ERROR,
                       "the server has lost contact with etcd; it serves its last known data and rejects changes: %s",
                       failing);

@@ -337,6 +337,18 @@ static void limit_startup_wait(struct local_node *n)
     n->deps.daemon.emit(n->deps.daemon.arg, MODULE_SYNC_OVERDUE);
 }
 
+/* No other node may be running to report the outage. The delay spares the hosts that merely boot before etcd's. */
+static void report_long_wait(struct local_node *n)
+{
+    if (n->is_awaited || n->time->mono_ms - n->awaited_ms < WAIT_MAX_MS)
+        return;
+    struct cluster_status st;
+    cluster_status(n->cluster, &st);
+    const struct condition outage = {
+        .subject = CONDITION_ETCD, .severity = SEVERITY_CRITICAL, .reason = node_outage_reason(&st)};
+    alerting_report(n->late.alerting, &outage);
+}
+
 /* Logs that the replica has become stale, and remembers since when, or logs that it is fresh again. */
 static void log_staleness(struct local_node *n)
 {
@@ -459,6 +471,8 @@ static void begin_iteration(struct local_node *n)
         set_view(n, node_snapshot_view(n));
         log_waiting(n);
         limit_startup_wait(n);
+        if (n->role.is_joining)
+            report_long_wait(n);
     }
     core_begin(n->late.core, n->time);
     if (n->deps.lifecycle->upgrade < UPGRADE_SETTLING)

@@ -189,6 +189,7 @@ static void update_flags(struct alert_table *table, struct alert *alert, const s
     if (becomes_local || (alert->excluded & ~update->excluded) != 0)
         alerts_update(table, alert, alert_record_ref(alert->newest));
     alert->is_cluster_wide = update->is_cluster_wide;
+    alert->is_delegated = update->is_delegated;
     alert->names_node = update->names_node;
     alert->excluded = update->excluded;
     alert->notified &= ~update->excluded; /* The other node also sends the recovery. */
@@ -254,6 +255,7 @@ void alert_tracker_condition(struct alert_tracker *tracker, const struct conditi
                   .reason = c->reason},
         .is_unregistered = c->is_cluster_wide, /* A lost node may never return, so its alert must be evictable. */
         .is_cluster_wide = c->is_cluster_wide,
+        .is_delegated = c->is_delegated,
         .names_node = c->names_node,
         .has_new_cause = c->has_new_cause,
         .excluded = c->excluded,

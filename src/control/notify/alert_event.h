@@ -108,6 +108,7 @@ struct condition {
     const char *subject; /* component name, such as "store" */
     enum alert_severity severity;
     bool is_cluster_wide; /* all cluster nodes observe the condition, so only one sends notifications */
+    bool is_delegated;    /* with is_cluster_wide: they observe it only because this node announces it */
     bool names_node;      /* the subject already names this node, so an announcement need not add it */
     bool is_removed;      /* the component no longer exists; `reason` must be NULL */
     bool has_new_cause;   /* `reason` replaces that of an alert that is already raised */

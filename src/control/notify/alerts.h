@@ -54,23 +54,23 @@ struct alert {
     struct list evictable;  /* in alert_table.evictable once resolved, or once its subject is unregistered */
     struct list unverified; /* in alert_table.unverified while it must be compared with the registry */
     struct list in_share;
-    struct alert *host;           /* the alert of a silent host into which this one is merged, or NULL */
-    struct list merged, in_host;  /* the list of those alerts, and a link in it */
-    struct alert_group *group;    /* NULL for an alert about the server */
-    struct list in_group;         /* in one of the group's lists, or unlinked */
-    uint32_t n_expected;          /* healthy instances of the service before this one failed; 0 if unknown */
-    struct fair_share *share;     /* of its token and service, or of its token's evictable alerts */
-    uint64_t evictable_ms;        /* approximate monotonic time at which it became evictable; 0 until stamped */
-    struct alert_record *newest;  /* the latest event: a failure or its recovery */
-    uint64_t began_us;            /* wall time at which the alert was raised, or 0 if unknown */
-    uint64_t change;              /* value of alert_table.n_changes at the last update */
-    struct list looping;          /* in alert_table.looping during a crash loop of its instance */
-    uint64_t last_crash_us;       /* wall time of the instance's latest crash, or 0 */
-    uint32_t n_crashes;           /* crashes in a row, each within CRASH_LOOP_GAP_US of the one before */
-    enum alert_severity severity; /* severity of the failure, retained after recovery */
-    bool is_cluster_wide;         /* all cluster nodes see this alert, so one node sends it for each notifier */
-    bool names_node;              /* see struct condition */
-    const char *end_reason;       /* a constant; if set, verifying the alert of a subject that is gone ends it */
+    struct alert *host;            /* the alert of a silent host into which this one is merged, or NULL */
+    struct list merged, in_host;   /* the list of those alerts, and a link in it */
+    struct alert_group *group;     /* NULL for an alert about the server */
+    struct list in_group;          /* in one of the group's lists, or unlinked */
+    uint32_t n_expected;           /* healthy instances of the service before this one failed; 0 if unknown */
+    struct fair_share *share;      /* of its token and service, or of its token's evictable alerts */
+    uint64_t evictable_ms;         /* approximate monotonic time at which it became evictable; 0 until stamped */
+    struct alert_record *newest;   /* the latest event: a failure or its recovery */
+    uint64_t began_us;             /* wall time at which the alert was raised, or 0 if unknown */
+    uint64_t change;               /* value of alert_table.n_changes at the last update */
+    struct list looping;           /* in alert_table.looping during a crash loop of its instance */
+    uint64_t last_crash_us;        /* wall time of the instance's latest crash, or 0 */
+    uint32_t n_crashes;            /* crashes in a row, each within CRASH_LOOP_GAP_US of the one before */
+    enum alert_severity severity;  /* severity of the failure, retained after recovery */
+    bool is_cluster_wide;          /* all cluster nodes see this alert, so one node sends it for each notifier */
+    bool is_delegated, names_node; /* see struct condition */
+    const char *end_reason;        /* a constant; if set, verifying the alert of a subject that is gone ends it */
     /* The subject left the registry through lease expiry or a check's `remove=`. */
     bool left_without_deregistering;
     /* Bitmasks of notifiers: those that last saw the alert as active, and those that are due an update. */

@@ -7,14 +7,15 @@
 #include "control/notify/alert_line.h"
 #include "control/notify/private.h"
 
-#define NOTIFIER_WORD "notifier "
+#define NOTIFIER_WORD  "notifier "
+#define DELEGATED_WORD "delegated "
 
 /* ── writing ── */
 
 bool alert_is_announced(const struct alert *alert)
 {
     const struct alert_event *event = &alert->newest->event;
-    bool is_about_this_node = event->service == NULL && !alert->is_cluster_wide;
+    bool is_about_this_node = event->service == NULL && (!alert->is_cluster_wide || alert->is_delegated);
     if (!is_about_this_node || !list_is_empty(&alert->unverified) || !alert_is_active(alert))
         return false;
     return strcmp(event->subject, CONDITION_ETCD) != 0; /* It would arrive only after the outage. */
@@ -32,6 +33,8 @@ const char *announcement_subject(const struct alert *alert, const char *node, ch
 static void write_alert(const struct notify *n, const struct alert *alert, struct buf *out)
 {
     char subject[ANNOUNCED_SUBJECT_SIZE];
+    if (alert->is_delegated)
+        buf_puts(out, DELEGATED_WORD);
     buf_printf(out, "alert %d %s\t%.*s\n", (int)alert->severity, announcement_subject(alert, n->sender, subject),
                ERR_TEXT_MAX, alert->newest->event.reason);
 }
@@ -80,14 +83,17 @@ uint64_t announcement_notifiers(const struct announcement *a, const struct notif
 /* ── alerts ── */
 
 /* Parses the next alert from *at into `out`, whose strings point into `line`. Returns false at the end. */
-static bool next_alert(const struct announcement *a, const char **at, char line[ALERT_LINE_MAX], struct condition *out)
+static bool next_alert(const struct announcement *a, const struct notify *n, const char **at, char line[ALERT_LINE_MAX],
+                       struct condition *out)
 {
     while (alert_line_next(at, a->text + a->len, line)) {
         unsigned severity;
         int subject_at = 0;
-        if (sscanf(line, "alert %1u %n", &severity, &subject_at) != 1 || severity > SEVERITY_CRITICAL)
+        bool is_delegated = ascii_has_prefix(line, DELEGATED_WORD);
+        char *text = is_delegated ? line + strlen(DELEGATED_WORD) : line;
+        if (sscanf(text, "alert %1u %n", &severity, &subject_at) != 1 || severity > SEVERITY_CRITICAL)
             continue;
-        char *subject = line + subject_at;
+        char *subject = text + subject_at;
         size_t len = strcspn(subject, "\t");
         if (len == 0 || len >= ANNOUNCED_SUBJECT_SIZE || subject[len] != '\t')
             continue;
@@ -95,6 +101,7 @@ static bool next_alert(const struct announcement *a, const char **at, char line[
         *out = (struct condition){.subject = subject,
                                   .severity = (enum alert_severity)severity,
                                   .is_cluster_wide = true,
+                                  .excluded = is_delegated ? 0 : announcement_notifiers(a, n),
                                   .reason = subject + len + 1};
         return true;
     }
@@ -106,18 +113,16 @@ void announcement_raise_alerts(const struct announcement *a, struct notify *n, u
     char line[ALERT_LINE_MAX];
     struct condition c;
     const char *at = a->text;
-    while (next_alert(a, &at, line, &c)) {
-        c.excluded = announcement_notifiers(a, n);
+    while (next_alert(a, n, &at, line, &c))
         alert_tracker_condition(n->tracker, &c, wall_us);
-    }
 }
 
-static bool has_alert(const struct announcement *a, const char *subject)
+static bool has_alert(const struct announcement *a, const struct notify *n, const char *subject)
 {
     char line[ALERT_LINE_MAX];
     struct condition c;
     const char *at = a->text;
-    while (next_alert(a, &at, line, &c))
+    while (next_alert(a, n, &at, line, &c))
         if (strcmp(c.subject, subject) == 0)
             return true;
     return false;
@@ -129,11 +134,10 @@ void announcement_resolve_alerts(const struct announcement *old, const struct an
     char line[ALERT_LINE_MAX];
     struct condition c;
     const char *at = old->text;
-    while (next_alert(old, &at, line, &c)) {
-        if (has_alert(next, c.subject))
+    while (next_alert(old, n, &at, line, &c)) {
+        if (has_alert(next, n, c.subject))
             continue;
         c.reason = NULL;
-        c.excluded = announcement_notifiers(old, n);
         alert_tracker_condition(n->tracker, &c, wall_us);
     }
 }

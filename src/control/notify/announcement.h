@@ -2,6 +2,7 @@
  *
  *     notifier ops@5c0f31a7                                          one line for each notifier; see notify_receiver.id
  *     alert 1 registry certificate of node b<TAB>expires at ...      severity, subject and reason of its own alerts
+ *     delegated alert 1 configuration of node b<TAB>...              one that it leaves to the cluster's senders
  *
  * Unknown and invalid lines are skipped. Control thread only; performs no I/O and reads no clock. */
 #ifndef CONTROL_NOTIFY_ANNOUNCEMENT_H

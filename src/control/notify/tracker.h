@@ -20,7 +20,7 @@ struct alert_update {
     bool skips_history;         /* update the alert without adding the event to the history */
     bool is_unregistered;       /* the instance or service is no longer registered */
     bool is_automatic_removal;  /* a lease expiry or a check's `remove=` caused it; may be unset for a failure */
-    bool is_cluster_wide, names_node, has_new_cause;
+    bool is_cluster_wide, is_delegated, names_node, has_new_cause;
     uint32_t n_crashes;  /* in a row, if the instance has just crashed; 0 for a crash that is verified or recalled */
     uint32_t n_expected; /* for an alert that this update raises */
     uint64_t excluded;

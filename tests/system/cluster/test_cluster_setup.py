@@ -313,7 +313,7 @@ def test_a_member_that_has_gone_back_in_time_is_replaced_as_doctor_says(boot):
     b.join(a, wait_until(advice)[1])
     a.wait_for_servers("a", "b", "c")
     assert "yes" in b.run("rollcall cluster etcdctl get later").stdout
-    assert "--with-ca-key" in a.refusal(f"rollcall cluster replace a={a.address}")
+    assert "On a server that has the CA key" in a.refusal(f"rollcall cluster replace a={a.address}")
 
     for host in b, c:
         host.run("systemctl stop etcd")
@@ -346,6 +346,9 @@ def test_expired_certificates_are_renewed_without_a_quorum(boot):
     for command in "list", "renew b":
         error = a.refusal(f"rollcall cluster {command}")
         assert "certificate expired" in error and "firewall" not in error
+    for host in a, app:
+        output = host.refusal("rollcall doctor >&2")
+        assert "cluster renew" in output and "systemctl start" not in output
 
     assert "no etcd quorum yet" in a.run("rollcall cluster renew").stderr
     assert "knows no server or node named gone" in a.refusal("rollcall cluster renew gone --yes")

@@ -49,11 +49,11 @@ def test_failed_reload_alerts_until_the_file_is_corrected(server):
     assert doctor(s) == []
 
 
-def test_error_without_a_line_quotes_nothing(server):
+def test_missing_file_is_named(server):
     s = server(config="")
-    s.write("rollcalld.conf", "[dns]\nzone_file = /hunter2\n")
+    s.write("rollcalld.conf", "[dns]\nzone_file = /missing.zone\n")
     reload(s, "reload_failed")
-    assert "hunter2" not in wait_until(lambda: alerts(s).get("configuration"))["reason"]
+    assert wait_until(lambda: alerts(s).get("configuration"))["reason"].startswith("/missing.zone is invalid or")
     s.write("rollcalld.conf", "")
     reload(s)
     wait_until(lambda: not alerts(s))
@@ -128,3 +128,10 @@ def test_doctor_has_the_programs_of_its_host_test_their_files(boot):
     a.run("echo '[typo' >>$CONFIG; systemctl stop rollcalld")
     (message,) = errors()
     assert f"{a.etc}/rollcalld.conf:1: " in message
+
+
+def test_doctor_misses_the_configuration_file_and_a_certificate(boot):
+    [a] = boot("a")
+    a.run(f"rollcall cluster init; rm $CONFIG {a.state}/member.pem")
+    output = a.refusal("rollcall doctor >&2")
+    assert "before rollcalld starts again" in output and "member.pem is missing" in output

@@ -380,8 +380,20 @@ void alerting_report(struct alerting *n, const struct condition *c)
     const struct alert_table *alerts = alert_tracker_table(n->tracker);
     uint64_t n_changes = alerts->n_changes;
     alert_tracker_condition(n->tracker, c, n->deps.time->wall_us);
-    if (!c->is_cluster_wide && alerts->n_changes != n_changes)
+    if ((!c->is_cluster_wide || c->is_delegated) && alerts->n_changes != n_changes)
         n->has_announcement_changed = true;
+}
+
+void alerting_delegate(struct alerting *n, const struct condition *c)
+{
+    char subject[ANNOUNCED_SUBJECT_SIZE];
+    struct condition named = *c;
+    if (is_clustered(n)) {
+        snprintf(subject, sizeof(subject), "%s of node %s", c->subject, n->deps.node_name);
+        named.subject = subject;
+        named.names_node = named.is_cluster_wide = named.is_delegated = true;
+    }
+    alerting_report(n, &named);
 }
 
 /* Reports the condition of a certificate. In a cluster, the subject names the node, because each has its own.
@@ -570,6 +582,13 @@ static bool is_active(const struct alerting *n)
     return n->deps.lifecycle->upgrade != UPGRADE_HANDED_OVER && !n->deps.role->is_joining;
 }
 
+/* A node that has waited long for etcd sends that one alert. */
+static bool reports_wait(const struct alerting *n)
+{
+    return n->deps.role->is_joining && n->deps.lifecycle->upgrade != UPGRADE_HANDED_OVER &&
+           alerts_find(alert_tracker_table(n->tracker), NULL, CONDITION_ETCD) != NULL;
+}
+
 /* Logs the services that have gone down or come up since the last call. The changes of instances are logged anyway. All
  * services share one budget, because a client can create any number of them. */
 static void log_outages(struct alerting *n)
@@ -621,6 +640,8 @@ static void on_event(void *self, enum module_event event)
     struct alerting *n = self;
     if (event == MODULE_AFTER_CORE && is_active(n))
         process_alerts(n);
+    else if (event == MODULE_AFTER_CORE && reports_wait(n))
+        notify_tick(n->notify, n->deps.time);
     else if (event == MODULE_RESTORED && is_active(n))
         update_role(n);
     else if (event == MODULE_SAVE)
@@ -646,7 +667,7 @@ static uint64_t next_ms(const void *self)
 {
     const struct alerting *n = self;
     if (!is_active(n))
-        return UINT64_MAX;
+        return reports_wait(n) ? notify_next_ms(n->notify) : UINT64_MAX;
     uint64_t check_ms = n->is_check_pending ? n->check_ms : n->certificate_check_ms;
     check_ms = clock_earlier(check_ms, host_reports_next_ms(n->host_reports));
     return clock_earlier(clock_earlier(notify_next_ms(n->notify), n->history_ms), check_ms);

@@ -66,6 +66,8 @@ void alerting_load_value(struct alerting *n, const char *key, const void *value,
 uint64_t alerting_notifiers_of(const struct alerting *n, const char *node);
 /* Raises an alert about the server itself, or resolves it if c->reason is NULL. Repeated calls have no effect. */
 void alerting_report(struct alerting *n, const struct condition *c);
+/* The same for a fault that many nodes may have at once. The cluster's senders then put them into one message. */
+void alerting_delegate(struct alerting *n, const struct condition *c);
 /* See certificates_report. `alerting` is a struct alerting; it is untyped so that this can serve as a callback. */
 void alerting_check_certificate(void *alerting, const char *name, const char *file, uint64_t expiry_us);
 

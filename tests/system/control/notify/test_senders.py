@@ -2,12 +2,13 @@
 
 import json
 import os
+import pathlib
 import socket
 
 import pytest
 
 from certificates import Authority, reload
-from waiting import wait_until
+from waiting import lasts, wait_until
 
 SHORT = {"etcd.session": "3s", "etcd.max_staleness": "1s"}
 
@@ -136,3 +137,36 @@ def test_a_restart_of_a_node_sends_nothing(cluster):
     report(b, "web", "PASSING")
     wait_until(lambda: "passing web/x" in sent(a, "ops"))
     assert sent(a, "ops", "/node") == []
+
+
+@pytest.mark.extended
+def test_a_typo_on_every_node_is_one_message(cluster):
+    c = cluster(nodes=0)
+    config = notifier("ops").replace("group_wait = 0", "group_wait = 3s")
+    nodes = [c.add_leader("a", config=config), c.add("b", config=config), c.add("c", config=config)]
+    valid = [pathlib.Path(node.path("rollcalld.conf")).read_text() for node in nodes]
+    for node in nodes:
+        node.write("rollcalld.conf", "typo\n")
+        reload(node, "reload_failed")
+    events = [f"degraded /configuration of node {name}" for name in "abc"]
+    wait_until(lambda: sorted(sent(nodes[0], "ops")) == events)
+    assert nodes[0].log().count("event=notified") == 1
+
+    for node, text in zip(nodes, valid):
+        node.write("rollcalld.conf", text)
+    wait_until(lambda: len(sent(nodes[0], "ops", "restored")) == 3)
+    assert sent(nodes[1], "ops") == sent(nodes[2], "ops") == []
+
+
+@pytest.mark.soak
+@pytest.mark.seconds(180)
+def test_a_node_that_starts_without_etcd_says_so(cluster):
+    c = cluster(nodes=0)
+    a = c.add_leader("a", config=notifier("ops"))
+    a.stop()
+    c.etcd.stop()
+    a.launch()
+    assert lasts(lambda: not sent(a, "ops"), 70)
+    wait_until(lambda: sent(a, "ops") == ["degraded /etcd"])
+    c.etcd.start()
+    wait_until(lambda: sent(a, "ops") == ["degraded /etcd", "restored /etcd"], deadline=60)
