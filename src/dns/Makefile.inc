@@ -18,6 +18,8 @@ libdns_a_SOURCES = \
 	src/dns/resolv_conf.h \
 	src/dns/reverse.c \
 	src/dns/reverse.h \
+	src/dns/search_suffix.c \
+	src/dns/search_suffix.h \
 	src/dns/srv_weights.h \
 	src/dns/upstream.c \
 	src/dns/upstream.h \

@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "base/minmax.h"
 #include "platform/net/inherited.h"
+#include "platform/net/name_servers.h"
 #include "relay/query.h"
 
 #define PATIENCE_MS   200  /* A resolver that works reads a query well within this time. */
@@ -112,7 +113,7 @@ static void serve(struct pollfd *sockets, size_t n)
     (void)poll(sockets, n, -1);
     for (size_t i = 0; i < n; i++)
         firsts[i] = peek(sockets[i].fd);
-    bool has_resolver = access(RELAY_ROUTES, F_OK) == 0;
+    bool has_resolver = access(RESOLVER_ROUTES, F_OK) == 0;
     for (unsigned ms = 0; has_resolver && ms < PATIENCE_MS; ms += SAMPLE_MS) {
         usleep(SAMPLE_MS * 1000);
         for (size_t i = 0; i < n; i++)

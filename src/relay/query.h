@@ -8,10 +8,6 @@
 
 #include "dns/proto.h"
 
-/* `rollcall resolver` writes this file, with lines such as "server 10.0.0.1 53" and "domain service.local". It exists
- * for as long as the local resolver is enabled. */
-#define RELAY_ROUTES ROLLCALL_CONFIG_DIR "/resolver/routes"
-
 struct message {
     size_t len;
     uint8_t bytes[DNS_TCP_MAX];

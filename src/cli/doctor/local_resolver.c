@@ -9,9 +9,9 @@
 
 #include "base/io/file.h"
 #include "base/text/ascii.h"
+#include "platform/net/name_servers.h"
 
-#define RESOLVER_ROUTES ROLLCALL_CONFIG_DIR "/resolver/routes"
-#define REMEDY_INDENT   "  "
+#define REMEDY_INDENT "  "
 
 /* Compares the domains in these rows of INFO with the text of RESOLVER_ROUTES. `enable` omits a domain that the
  * servers refuse to forward for this host. */

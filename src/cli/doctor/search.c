@@ -1,5 +1,5 @@
-/* Checks that the host's search domains do not let services capture other names, and that the per-link domains of
- * systemd-resolved resolve through rollcall as they do without it. */
+/* Checks that the host's search domains let neither services capture other names nor a wildcard those of services, and
+ * that the per-link domains of systemd-resolved resolve through rollcall as they do without it. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/doctor/doctor.h"
@@ -222,6 +222,38 @@ static void check_capture(struct doctor *d, const char *domains, const char *fix
     }
 }
 
+static bool has_address(const struct doctor *d, const char *name, uint16_t type)
+{
+    const char *server = d->uses_resolved ? RESOLVED_STUB : d->resolv.servers[0];
+    struct dns_response r;
+    if (doctor_query(d, (struct dns_query){.address = server, .name = name, .type = type}, &r, NULL) != 0)
+        return false;
+    char *address = dns_response_find(&r, type, DNS_IN);
+    bool is_found = address != NULL;
+    free(address);
+    dns_response_fini(&r);
+    return is_found;
+}
+
+/* After an empty response for a service, clients add each search domain to its full name. */
+static void check_wildcards(struct doctor *d, char *list)
+{
+    char name[DOCTOR_NAME_MAX + DOCTOR_SEARCH_MAX], *rest = NULL;
+    for (char *domain = strtok_r(list, BLANKS, &rest); domain != NULL; domain = strtok_r(NULL, BLANKS, &rest)) {
+        snprintf(name, sizeof(name), "any-service.%s.%s", d->domain, domain);
+        if (!is_external(d, domain) || (!has_address(d, name, DNS_A) && !has_address(d, name, DNS_AAAA)))
+            continue;
+        buf_printf(&d->advice,
+                   "Add a TXT record for %s.%s to that zone, which ends the wildcard there.\n"
+                   "If the wildcard is an address= line of dnsmasq, add: address=/%s.%s/\n",
+                   d->domain, domain, d->domain, domain);
+        doctor_report(d, DOCTOR_ERROR,
+                      "a wildcard in the search domain %s gives %s an address, so a service's name can lead to another "
+                      "machine",
+                      domain, name);
+    }
+}
+
 void doctor_search(struct doctor *d)
 {
     char list[DOCTOR_SEARCH_MAX];
@@ -232,5 +264,6 @@ void doctor_search(struct doctor *d)
         check_capture(d, list, "It comes from the host's name. Add `search .` to resolv.conf, or rename the host.");
     if (environment_list(d) != NULL)
         check_capture(d, environment_list(d), "Remove it from the environment variable LOCALDOMAIN.");
+    check_wildcards(d, list);
     check_links(d);
 }

@@ -5,6 +5,7 @@
 
 resolved_drop_in=/etc/systemd/resolved.conf.d/zz-rollcall_resolver.conf
 resolved_needs_reload=$resolver_dir/needs-reload # It outlasts an interrupted run.
+restart_resolved='sudo systemctl restart systemd-resolved'
 
 # ── its settings ──
 
@@ -100,10 +101,32 @@ print_replaced_servers() {
     done
 }
 
+# Prints a routing domain for each served domain that a search domain may follow. Otherwise such a name would go to the
+# link that has the search domain, and not to the local resolver, which denies it.
+print_search_routes() { # SERVED_DOMAIN...
+    local search served
+    for search in $(sed -n 's/^search //p' /run/systemd/resolve/resolv.conf 2>/dev/null); do
+        for served in "${@,,}"; do
+            [[ $search == . || ! $served =~ \.(local|internal|consul)$ ]] || echo "~$served.${search,,}"
+        done
+    done
+}
+
+# Succeeds if the running systemd-resolved has them all. `enable` writes them, but does not reload it only for that.
+has_search_routes() {
+    local served active each
+    mapfile -t served < <(awk '$1 == "served" || ($1 == "domain" && !n++) { print $2 }' "$relay_routes")
+    active=$(resolvectl domain 2>/dev/null | xargs) || return 0
+    for each in $(print_search_routes "${served[@]}"); do
+        is_among "$each" "$active" || return 1
+    done
+}
+
 # Docker gives containers the servers of systemd-resolved. Most clients use only three, so these hide any that follow.
 print_resolved_drop_in() {
     printf '%s\n[Resolve]\nDNS=\nDNS=%s\nDomains=%s\n' "$resolver_generated" "${name_servers[*]}" \
         "${resolver_domains[*]/#/\~}"
+    print_search_routes "${served_domains[@]}" | sed 's/^/Domains=/'
     print_cache_settings
     print_replaced_servers
 }
@@ -139,9 +162,12 @@ reload_resolved() {
     systemctl try-reload-or-restart systemd-resolved
 }
 
-# Reloads systemd-resolved only if its settings change. when_changed would also reload where it finds no stamp.
+# Omits the comments, and the lines of print_search_routes.
+print_essential_settings() { awk '!/^#/ && !(/^Domains=/ && n++)' "$1" 2>/dev/null; } # DROP_IN
+
+# Reloads systemd-resolved only if those settings change. when_changed would also reload where it finds no stamp.
 update_resolved_drop_in() {
-    if ! diff -I '^#' "$tmp/drop-in" $resolved_drop_in >/dev/null 2>&1; then
+    if [ "$(print_essential_settings "$tmp/drop-in")" != "$(print_essential_settings $resolved_drop_in)" ]; then
         note_change
         touch "$resolved_needs_reload"
     fi
@@ -165,6 +191,7 @@ configure_resolved() {
     fi
     # The local resolver would notice the marked lines only after a while.
     [ -z "$is_changed" ] || quietly systemctl try-reload-or-restart "$resolver_unit"
+    [ -z "$is_changed" ] || has_search_routes || say "The new routes for search domains apply once you run: $restart_resolved"
 }
 
 # Fails if the host's sources or its cache settings have changed since configure_resolved.

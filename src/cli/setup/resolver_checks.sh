@@ -53,8 +53,16 @@ check_resolved_transport() {
     fi
 }
 
+# Tailscale must take the local resolver for the host's own name server.
+check_tailscale() {
+    is_owned_by_tailscale && ! is_behind_tailscale || return 0
+    report error "Tailscale has replaced $resolv_conf, and must hand it back while rollcall changes it" \
+        "sudo tailscale set --accept-dns=false" "sudo rollcall resolver enable" "sudo tailscale set --accept-dns=true"
+}
+
 check_prerequisites() { # MANAGER
     check_kubernetes
+    check_tailscale
     [ "$1" != resolved ] || check_resolved_transport
 }
 
@@ -215,6 +223,11 @@ check_set_up() { # MANAGER
             "That reloads systemd-resolved, so lookups can fail for a moment."
     elif [ "$1" = resolved ] && ! is_resolved_current; then
         report warning "systemd-resolved has new name servers or cache settings, which may not apply" "$remedy"
+    elif [ "$1" = resolved ] && ! has_search_routes; then
+        report warning "systemd-resolved can send a service's name to the name server of a search domain" "$remedy" \
+            "Then run \`$restart_resolved\`, during which lookups can fail for a moment."
+    elif [ "$1" = file ] && is_replaced_by_proxmox; then
+        report warning "Proxmox will replace $resolv_conf at this container's next start" "$remedy"
     elif is_dhclient_hook_outdated; then
         report warning "the hook of dhclient is from another release, and may ignore DHCPv6" "$remedy"
     fi

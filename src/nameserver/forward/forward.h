@@ -19,6 +19,7 @@
 #include "base/err.h"
 #include "base/metrics.h"
 #include "dns/cookie.h"
+#include "dns/search_suffix.h"
 #include "dns/upstream.h"
 
 #define FORWARD_TRIES_MAX       8
@@ -50,6 +51,7 @@ struct forward_options {
     struct forward_returned_probes *returned_probes; /* Outlives the forwarder. May be NULL. */
     /* The domains that a default upstream with a fallback may route separately, as a VPN's resolver does. */
     struct search_list search;
+    struct private_domains private_domains; /* those of this server or, on a local resolver, of its servers */
 };
 
 /* A name's position relative to the local domains. */

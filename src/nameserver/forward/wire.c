@@ -394,6 +394,26 @@ size_t forward_write_error(const struct forward_query *q, uint16_t rcode, int ed
     return forward_write_status(q, &(struct forward_status){.rcode = rcode, .ede = ede}, out);
 }
 
+size_t forward_deny_search_suffix(const struct forward_query *q, const struct private_domains *domains,
+                                  size_t route_len, uint8_t *out)
+{
+    static const char reason[] = "a service's name followed by a search domain is not forwarded";
+    const size_t reason_len = sizeof(reason) - 1;
+    size_t suffix_len = search_suffix_len(domains, forward_query_name(q), forward_query_name_len(q));
+    if (suffix_len == 0 || route_len > suffix_len)
+        return 0;
+
+    size_t len = forward_write_error(q, DNS_NXDOMAIN, EDE_BLOCKED, out);
+    if (!forward_query_has_opt(q))
+        return len;
+
+    uint8_t *ede = out + len - FORWARD_EDE_LEN;
+    wire_put16(ede - 2, FORWARD_EDE_LEN + reason_len);  /* The RDLENGTH of the OPT record. */
+    wire_put16(ede + 2, sizeof(uint16_t) + reason_len); /* The length of the option. */
+    memcpy(out + len, reason, reason_len);
+    return len + reason_len;
+}
+
 size_t forward_write_truncated(const struct forward_query *q, uint8_t *out)
 {
     return forward_write_status(q, &(struct forward_status){.flags = DNS_TC, .ede = FORWARD_NO_EDE}, out);

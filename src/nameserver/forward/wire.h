@@ -10,6 +10,7 @@
 
 #include "dns/header.h"
 #include "dns/query.h"
+#include "dns/search_suffix.h"
 #include "dns/records.h"
 
 #define FORWARD_QUERY_MAX (DNS_HEADER_LEN + DNS_NAME_MAX + DNS_QUESTION_FIXED + DNS_OPT_LEN)
@@ -135,6 +136,11 @@ size_t forward_write_status(const struct forward_query *q, const struct forward_
 /* Writes a response with `rcode` and no records to `out`, and returns its length. `ede` is an Extended DNS Error code
  * or FORWARD_NO_EDE. */
 size_t forward_write_error(const struct forward_query *q, uint16_t rcode, int ede, uint8_t *out);
+/* Writes NXDOMAIN to `out` and returns its length, if the query is for a service's name followed by a search domain.
+ * Otherwise returns 0, as it does if the route to the name, whose domain has `route_len` bytes, begins before that
+ * search domain. */
+size_t forward_deny_search_suffix(const struct forward_query *q, const struct private_domains *domains,
+                                  size_t route_len, uint8_t *out);
 /* Writes an empty response with TC, which makes the client retry over TCP, to `out`. Returns its length. */
 size_t forward_write_truncated(const struct forward_query *q, uint8_t *out);
 

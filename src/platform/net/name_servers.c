@@ -216,6 +216,25 @@ bool name_servers_has_several_sources(void)
     return read_lines(RESOLVED_DROP_IN, on_drop_in_line, &marks) == 0 && marks.is_marked && !marks.hides_links;
 }
 
+void name_servers_read_private_domains(struct private_domains *out)
+{
+    char kind[sizeof("server")], text[DNS_NAME_MAX + 1], line[2 * DNS_NAME_MAX];
+    unsigned n_routes = 0;
+    FILE *f = fopen(RESOLVER_ROUTES, "re");
+    if (f == NULL)
+        return;
+
+    while (fgets(line, sizeof(line), f) != NULL) {
+        struct dns_name domain;
+        if (sscanf(line, "%6s %255s", kind, text) != 2 || dns_name_parse(text, &domain, NULL) != 0)
+            continue;
+        bool is_first_route = strcmp(kind, "domain") == 0 && n_routes++ == 0; /* It is always served. */
+        if (is_first_route || strcmp(kind, "served") == 0)
+            private_domains_add(out, &domain);
+    }
+    fclose(f);
+}
+
 enum resolved_cache name_servers_resolved_cache(void)
 {
     struct resolved_marks marks = {.cache = RESOLVED_CACHE_REPLACED};

@@ -6,7 +6,12 @@
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "dns/search_suffix.h"
 #include "dns/upstream.h"
+
+/* `rollcall resolver` writes this file, with lines such as "server 10.0.0.1 53", "domain service.local" and "served
+ * service.consul". It exists for as long as the local resolver is enabled. */
+#define RESOLVER_ROUTES ROLLCALL_CONFIG_DIR "/resolver/routes"
 
 #define SYSTEM_RESOLV_CONF    "/etc/resolv.conf"
 #define NAME_SERVERS_PATH_MAX 128
@@ -30,6 +35,8 @@ enum resolved_cache {
 
 /* Returns how `rollcall resolver enable` has left the cache of systemd-resolved. */
 enum resolved_cache name_servers_resolved_cache(void);
+/* Adds the domains in RESOLVER_ROUTES that the servers serve, and do not merely forward. */
+void name_servers_read_private_domains(struct private_domains *out);
 
 /* Appends an address such as "192.0.2.1" or "fe80::1%eth0", with port 53. Ignores other text. */
 void name_servers_add(struct server_list *list, const char *text);

@@ -45,6 +45,10 @@ ip -n container link set eth0 up
 ip -n container route add default via 172.17.0.1
 echo 1 >/proc/sys/net/ipv4/ip_forward
 """
+MASQUERADE = """add table ip nat
+add chain ip nat postrouting { type nat hook postrouting priority 100; }
+add rule ip nat postrouting ip saddr 172.17.0.0/16 oifname != docker0 masquerade
+"""
 BUS = """<busconfig><type>system</type><listen>systemd:</listen><auth>EXTERNAL</auth>
 <policy context="default"><allow user="*"/><allow own="*"/><allow send_destination="*"/><allow receive_sender="*"/>
 </policy></busconfig>"""

@@ -52,7 +52,8 @@ class Greeter:
         _, service, method = GRPC_METHOD.split("/")
         handler = grpc.unary_unary_rpc_method_handler(lambda _request, _context: b"%s %s" % (self.status, self.address))
         server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(service, {method: handler}),))
-        server.add_insecure_port(f"{self.address.decode()}:{GRPC_PORT}")
+        host = self.address.decode()
+        server.add_insecure_port(f"[{host}]:{GRPC_PORT}" if ":" in host else f"{host}:{GRPC_PORT}")
         server.start()
         return server
 

@@ -1,0 +1,144 @@
+"""A service's name leads to no other machine, and waits for no other name server, on a host with a search domain."""
+
+import json
+import shutil
+
+import dns.rcode
+import pytest
+
+import tools
+from greeter import GRPC_METHOD, GRPC_PORT
+from resolver_site import (BRIDGE, ENABLE, MASQUERADE, OPEN_DNS, RESOLV_CONF, ROUTER, SERVER, WEB, WEB_ADDRESS,
+                           ResolverSite, serve)
+from source_tree import source_path
+from upstream import drop
+from waiting import wait_until
+
+pytestmark = pytest.mark.third_party
+
+WILDCARD, WILDCARD_V6 = "10.99.0.66", "2001:db8::66"
+DOWN = "down.service.local"
+SUFFIXED = f"{WEB}.corp.example"
+GRPC = f"""import sys, grpc
+channel = grpc.insecure_channel(sys.argv[1] + ":{GRPC_PORT}")
+print(channel.unary_unary("{GRPC_METHOD}")(b"", timeout=30).decode().split()[1])
+"""
+
+
+@pytest.fixture
+def site(server, tmp_path):
+    with ResolverSite() as site:
+        site.start(server, tmp_path)
+        yield site
+
+
+def set_wildcard(site, record):
+    """Gives every name below corp.example the record. Without one, the name servers do not respond."""
+    def answer(query):
+        name = query.question[0].name.to_text(omit_final_dot=True).lower()
+        return serve({name: record} if name.endswith(".corp.example") else {})(query)
+
+    for address in ROUTER, OPEN_DNS:
+        site.name_servers[address].handler = answer if record else drop
+
+
+def connect(site, way):
+    """Lets the host find services, and returns the prefix for its commands."""
+    host = site.host
+    if way == "server":
+        site.list_servers(SERVER)
+        return ""
+    if way == "resolved":
+        site.start_resolved(link=f"DNS={ROUTER}\nDomains=corp.example")
+    elif way == "container":
+        host.run(BRIDGE)
+        with host.network:
+            tools.Tool("nft").accepts(MASQUERADE)
+
+    host.run(ENABLE)
+    if way == "relay":
+        host.run("systemctl stop rollcall-resolver.service; systemctl mask --runtime rollcall-resolver.service")
+    elif way == "container":
+        host.run(f"mkdir -p /etc/netns/container; grep -v ' 127' {RESOLV_CONF} >/etc/netns/container/resolv.conf")
+        return "ip netns exec container"
+    return ""
+
+
+def start_backends(site):
+    shutil.copy(source_path("tests/system/clients/greeter.py"), site.host.path("/etc"))
+    site.write("/etc/client.py", GRPC)
+    for n, address in enumerate([WEB_ADDRESS, WILDCARD, WILDCARD_V6]):
+        site.host.run(f"ip address add {address} dev lo")
+        site.start_unit(f"greeter{n}", f"/usr/bin/python3 /etc/greeter.py {address}")
+    wait_until(lambda: site.host.run(f"ss -Hltn sport = {GRPC_PORT}").count("\n") == 3)
+
+
+@pytest.mark.ipv6
+@pytest.mark.parametrize("way", ["server", "resolver", "resolved", "container", "relay"])
+def test_clients_reach_the_service_or_nothing(site, way):
+    def reached(name):
+        """Returns where getent, glibc, musl and gRPC go."""
+        glibc, musl = site.look_up(name, prefix)
+        getent = site.host.attempt(f"{prefix} getent hosts {name}").stdout.split()[:1]
+        grpc = site.host.attempt(f"GRPC_DNS_RESOLVER=ares {prefix} /usr/bin/python3 /etc/client.py {name}").stdout
+        return getent, list(glibc), list(musl), grpc.split()
+
+    site.server.call("REGISTER", "down", "10.99.0.82", 80, "TTL", 0, "CHECK", "ttl 1h")
+    prefix = connect(site, way)
+    start_backends(site)
+    for record in f"A {WILDCARD}", f"AAAA {WILDCARD_V6}", None:
+        set_wildcard(site, record)
+        assert reached(WEB) == ([WEB_ADDRESS],) * 4
+        assert reached(DOWN) == ([],) * 4
+    for address in ROUTER, OPEN_DNS:
+        assert not [name for name in site.name_servers[address].names() if ".service.local." in name.lower()]
+
+
+@pytest.mark.parametrize("way", ["server", "resolver", "relay"])
+def test_other_names_resolve_as_before(site, way):
+    site.start_server(f"""[dns]\ndomain = service.local, service.consul, internal, svc.example
+[forward corp.local]\nupstreams = {OPEN_DNS}
+[forward lab.corp.example]\nupstreams = {OPEN_DNS}
+[forward service.local.real.corp.example]\nupstreams = {OPEN_DNS}\n""")
+    connect(site, way)
+    set_wildcard(site, f"A {WILDCARD}")
+    for name in ("www.consul", "git.internal", "nas.local", "a.myservice.local", "service.local", "dc.corp.local", "web.svc.example",
+                 "api.service.local.real"):
+        assert site.resolves(f"{name}.corp.example.", WILDCARD), name
+    for name in "WEB.Service.Local", "blue.web.service.consul", "web.service.local.lab":
+        assert site.resolves(f"{name}.corp.example."), name
+
+
+def test_the_denial_names_its_rule(server):
+    s = server(options={"forward.upstreams": "127.0.0.1:9"})
+    response = s.query(SUFFIXED, use_edns=0)
+    assert response.rcode() == dns.rcode.NXDOMAIN and "followed by a search domain" in str(response)
+
+
+def test_a_new_search_domain_does_not_reload_systemd_resolved(site):
+    def process():
+        return site.host.run("systemctl show -P MainPID systemd-resolved")
+
+    connect(site, "resolved")
+    site.host.run("resolvectl domain eth0 corp.example lab.corp.example")
+    assert "name server of a search domain" in site.complaints()
+    before = process()
+    assert "systemctl restart systemd-resolved" in site.host.attempt(ENABLE).stderr
+    assert process() == before and "systemctl restart systemd-resolved" in site.complaints()
+
+    site.host.run("systemctl restart systemd-resolved")
+    set_wildcard(site, f"A {WILDCARD}")
+    assert site.resolves(f"{WEB}.lab.corp.example.") and site.complaints() == ""
+
+
+@pytest.mark.parametrize("record", [f"A {WILDCARD}", f"AAAA {WILDCARD_V6}"])
+def test_doctor_finds_a_wildcard_that_rollcall_cannot_stop(site, record):
+    def advice():
+        findings = json.loads(site.host.attempt(f"rollcall -s {SERVER}:5380 doctor --json").stdout)
+        return [f["advice"] for f in findings if (f["check"], f["state"]) == ("search", "error")]
+
+    assert advice() == []
+    set_wildcard(site, record)
+    assert "TXT record for service.local.corp.example " in advice()[0]
+    site.host.run(ENABLE)
+    assert advice() == []
