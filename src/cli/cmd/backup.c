@@ -184,7 +184,8 @@ static int write_backup(struct export *x, struct client *c, const char *director
 /* A host without an admin token is not meant to take backups. A token that the server rejects is a fault. */
 static bool lacks_admin_token(const struct err *e)
 {
-    return ascii_has_prefix(e->text, "NOAUTH") || ascii_has_prefix(e->text, "NOPERM");
+    bool is_rejected = ascii_has_prefix(e->text, "NOAUTH invalid");
+    return !is_rejected && (ascii_has_prefix(e->text, "NOAUTH") || ascii_has_prefix(e->text, "NOPERM"));
 }
 
 int cli_cmd_backup(struct cli *cli, struct args *a)

@@ -26,7 +26,7 @@ static const struct {
     void (*run)(struct doctor *d);
     bool needs_server; /* skip the check if the server's DNS address is unknown */
 } checks[] = {
-    {"cluster", doctor_own_address, false},
+    {"cluster", doctor_cluster, false},
     {"server", doctor_server, false},
     {"etcd", doctor_etcd, false},
     {"files", doctor_files, false},

@@ -1,4 +1,4 @@
-/* Checks what a recovery needs: recent backups, and a server that still has its address. */
+/* Checks what a recovery needs: recent backups, a server that still has its address, and a completed restore. */
 #include "cli/doctor/doctor.h"
 
 #include <stdlib.h>
@@ -38,7 +38,7 @@ void doctor_backup(struct doctor *d)
                   days);
 }
 
-void doctor_own_address(struct doctor *d)
+static void check_own_address(struct doctor *d)
 {
     char text[DOCTOR_FILE_MAX];
     struct cluster_identity self;
@@ -54,4 +54,13 @@ void doctor_own_address(struct doctor *d)
     buf_printf(&d->advice, "# Then: sudo rollcall cluster init\nIf its new address is to stay, this command %s.\n",
                is_only_server ? "moves the cluster there, with all its data" : "names the steps");
     doctor_report(d, DOCTOR_ERROR, "this host no longer has the address %s of the server %s", self.address, self.name);
+}
+
+void doctor_cluster(struct doctor *d)
+{
+    check_own_address(d);
+    if (!doctor_can_access(d, CLUSTER_DIR "/restoring", F_OK))
+        return;
+    buf_puts(&d->advice, "Unless it is still running, repeat the command.\n");
+    doctor_report(d, DOCTOR_ERROR, "`rollcall cluster init --restore` has not finished, so other hosts get no DNS");
 }

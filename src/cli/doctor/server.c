@@ -503,7 +503,8 @@ void doctor_forwarding(struct doctor *d)
 
 /* ── etcd ── */
 
-#define ETCD_ADVICE "On each etcd host, run: sudo systemctl start etcd || sudo journalctl -u etcd -n 20\n"
+#define ETCD_ADVICE "On each etcd host, run: sudo systemctl start etcd; sudo journalctl -u etcd -n 20\n"
+#define LOSS_ADVICE "If etcd has lost its data, see `init --restore` in rollcall-cluster(8).\n"
 
 /* Reports a warning of cluster_summary_warn as a finding of the doctor `arg`. */
 static void warn(void *arg, const char *text)
@@ -565,7 +566,7 @@ void doctor_etcd(struct doctor *d)
     server_info_field(cluster, "etcd_failing", failing, sizeof(failing));
     if (strcmp(fresh, "0") == 0) {
         if (!advise_renewal(d, failing))
-            buf_puts(&d->advice, ETCD_ADVICE);
+            buf_puts(&d->advice, ETCD_ADVICE LOSS_ADVICE);
         doctor_report(d, DOCTOR_ERROR,
                       "the server has lost contact with etcd; it serves its last known data and rejects changes: %s",
                       failing);

@@ -47,9 +47,11 @@ expiry_of() { date -d "$(openssl x509 -in "$1" -noout -enddate | cut -d = -f 2)"
 is_signed_by() { openssl verify -CAfile "$1" "$2" >/dev/null 2>&1; }
 
 need_ca_key() {
-    local advice='copy it here, run the command on the server that has it, or replace the CA; see "ca" in rollcall-cluster(8)'
-    [ -e "$ca_key" ] || fail "this host does not have the CA key $ca_key; $advice"
-    is_signed_by "$state/ca.pem" "$ca_key" || fail "$ca_key is not the key of this cluster's CA; $advice"
+    local advice="Copy it here from the SERVER that has it:
+    ssh SERVER sudo cat $ca_key | sudo install -m 600 /dev/stdin $ca_key
+If it is lost, replace the CA; see \"ca\" in rollcall-cluster(8)"
+    [ -e "$ca_key" ] || fail "this host does not have the CA key. $advice"
+    is_signed_by "$state/ca.pem" "$ca_key" || fail "$ca_key is not the key of this cluster's CA. $advice"
 }
 
 check_own_certificate() {

@@ -37,7 +37,7 @@ need_quorum() {
     check_own_certificate
     fail "cannot reach an etcd quorum on port $client_port of ${servers[*]}.
 Check the servers, the firewall, and whether their certificates have expired (see rollcall cluster renew).
-If half of the servers are lost permanently, use sudo rollcall cluster restore."
+If half of the servers are lost permanently, use sudo rollcall cluster restore; if all data is, init --restore."
 }
 
 # Prints ID ADDRESS KIND NAME for each member. KIND is `voter` or `learner`. A member that never started has no name.
@@ -163,12 +163,12 @@ set_etcd_data_aside() {
     say "  The previous data of etcd is kept in $copy. Delete it when you no longer need it."
 }
 
-# The only member keeps working at a new address, but would tell the next one its old one.
+# A member keeps working at a new address, but the others would look for it at the old one.
 update_peer_url() {
     local members id known_address
     members=$(voter=$address list_members)
-    read -r id known_address _ <<<"$members"
-    [[ $members != *$'\n'* && $known_address != "$address" ]] || return 0
+    read -r id known_address _ <<<"$(awk -v name="$name" '$4 == name' <<<"$members")"
+    [ "${known_address:-$address}" != "$address" ] || return 0
     note_change
     quietly etcd_at "$address" member update "$id" --peer-urls "$(peer_url "$address")"
 }

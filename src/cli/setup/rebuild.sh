@@ -73,7 +73,11 @@ plan_rebuild() {
         [ "$role" = server ] || fail "this host has joined a cluster; run sudo rollcall cluster leave first"
         for each in "${servers[@]}"; do
             ! member_responds "$each" || fail "etcd is running on $each. To add what the cluster lacks, run" \
-                "sudo rollcall restore $backup_file. To replace the cluster, first stop etcd on all servers"
+                "sudo rollcall restore $backup_file. To replace the cluster, first stop etcd and rollcalld on all servers"
+        done
+        for each in $(other_servers); do
+            ! connects "$each:$registry_port" ||
+                fail "rollcalld on $each would serve the instances before they are checked; stop it first"
         done
         confirm "This host will become the only server, with the data of $backup_file.
 If its etcd still has its data, use sudo rollcall cluster restore instead."
@@ -101,6 +105,7 @@ list_starting_services() { as_admin ls --json | jq -r '[.[] | select(.states.sta
 open_dns() {
     local begin starting
     begin=$(uptime_s)
+    say "  If no former server had this address, run now on every other host: sudo rollcall cluster refresh $address"
     sleep $hold_min_s
     while starting=$(list_starting_services) && [ -n "$starting" ] && [ "$(uptime_s)" -lt $((begin + hold_max_s)) ]; do
         sleep 1

@@ -233,7 +233,7 @@ check_set_up() { # MANAGER
     fi
 }
 
-connects() { timeout 2 "${@:2}" bash -c ": <>/dev/tcp/${1/://}" 2>/dev/null; } # ENDPOINT [COMMAND...]
+connects() { timeout 2 "${@:2}" bash -c ": <>/dev/tcp/${1%:*}/${1##*:}" 2>/dev/null; } # ENDPOINT [COMMAND...]
 
 # Prints BRIDGE ADDRESS PORT if a port of this host is open, but not to the container.
 print_if_blocked() { # ENDPOINT CONTAINER_PID

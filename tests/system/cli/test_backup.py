@@ -269,6 +269,10 @@ def test_rotation_deletes_nothing_without_a_new_backup(server, tmp_path):
     s.cli("-s", f"unix:{s.unix_path}", "token", "create", "ops", "admin", "--yes")
     added, error = rotate(s, tmp_path, TOO_FEW)
     assert added == [] and "needs an admin token" in error
+    s.write("wrong.token", "0" * 32)
+    pathlib.Path(s.path("wrong.token")).chmod(0o600)
+    wrong = s.cli("--token-file", s.path("wrong.token"), "backup", "--rotate", tmp_path, check=False)
+    assert wrong.returncode not in (0, TOO_FEW)
     s.stop()
     rotate(s, tmp_path, UNREACHABLE)
     assert sorted(path.name for path in tmp_path.iterdir()) == old

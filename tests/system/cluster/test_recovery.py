@@ -127,6 +127,7 @@ def test_an_interrupted_rebuild_is_repeated(boot, step):
     a.run(f"setsid {RESTORE} &>/run/output & echo $! >/run/group")
     wait_until(lambda: f"- {step}" in a.path("/run/output").read_text(), deadline=60)
     a.run("kill -KILL $(cat /run/group)")
+    assert "init --restore` has not finished" in a.refusal("rollcall doctor >&2")
     wait_until(lambda: a.attempt(RESTORE).returncode == 0)
     assert app.resolve(a, "web") == [app.address] and responses() == {"1"}
 
@@ -137,9 +138,12 @@ def test_a_cluster_is_rebuilt_on_a_server_whose_etcd_has_lost_its_data(boot):
     app.join(a, "invite --host app --write web")
     a.run("rollcall register db 10.0.0.9 80 --ttl 0")
     backup, ca_key = save(a)
-    a.power_off()
+    a.run("systemctl stop etcd")
     b.run("systemctl stop etcd; rm -r /var/lib/etcd/rollcall; cat >/run/backup.json", backup)
-    b.run(f"install -m 600 /dev/stdin {b.state}/ca-key.pem; {RESTORE} --yes", ca_key)
+    b.run(f"install -m 600 /dev/stdin {b.state}/ca-key.pem", ca_key)
+    assert f"rollcalld on {a.address}" in b.refusal(f"{RESTORE} --yes")
+    a.power_off()
+    b.run(f"{RESTORE} --yes")
 
     app.run(f"rollcall cluster refresh {b.address}")
     app.add_service("web")
@@ -194,6 +198,16 @@ def test_the_first_of_three_servers_is_told_how_to_move(boot, command):
     other.run(write_key, a.run(read_key).stdout)
     a.join(other, re.search(r"sudo rollcall cluster (replace .*) \| ssh", steps)[1])
     other.wait_for_servers("a", "b", "c")
+
+
+@pytest.mark.soak
+def test_a_server_moves_before_it_has_heard_of_the_others(boot):
+    a, b, c = boot("a", "b", "c")
+    create_servers(a, b, c)
+    change_address(a)
+    a.run("rollcall cluster init; rollcall cluster refresh")
+    assert f"https://{a.address}:2380" in b.run("rollcall cluster etcdctl member list").stdout
+    wait_until(lambda: [host["address"] for host in b.hosts()] == [a.address, b.address, c.address])
 
 
 def test_doctor_names_missing_backups(boot):
