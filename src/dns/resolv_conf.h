@@ -8,6 +8,10 @@
 
 #include "dns/upstream.h"
 
+/* `rollcall resolver` writes this file, with lines such as "server 10.0.0.1 53", "domain service.local" and "served
+ * service.consul". It exists for as long as the local resolver is enabled. */
+#define RESOLVER_ROUTES ROLLCALL_CONFIG_DIR "/resolver/routes"
+
 #define RESOLV_SERVERS_MAX  FORWARD_SERVERS_MAX /* further servers are ignored */
 #define RESOLV_SERVERS_USED 3                   /* glibc queries only the first three */
 #define RESOLV_ADDRESS_MAX  64

@@ -14,8 +14,8 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "base/minmax.h"
+#include "dns/resolv_conf.h"
 #include "platform/net/inherited.h"
-#include "platform/net/name_servers.h"
 #include "relay/query.h"
 
 #define PATIENCE_MS   200  /* A resolver that works reads a query well within this time. */

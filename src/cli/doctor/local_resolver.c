@@ -9,7 +9,7 @@
 
 #include "base/io/file.h"
 #include "base/text/ascii.h"
-#include "platform/net/name_servers.h"
+#include "dns/resolv_conf.h"
 
 #define REMEDY_INDENT "  "
 

@@ -9,10 +9,6 @@
 #include "dns/search_suffix.h"
 #include "dns/upstream.h"
 
-/* `rollcall resolver` writes this file, with lines such as "server 10.0.0.1 53", "domain service.local" and "served
- * service.consul". It exists for as long as the local resolver is enabled. */
-#define RESOLVER_ROUTES ROLLCALL_CONFIG_DIR "/resolver/routes"
-
 #define SYSTEM_RESOLV_CONF    "/etc/resolv.conf"
 #define NAME_SERVERS_PATH_MAX 128
 
