@@ -116,7 +116,8 @@ int rotation_prune(const char *directory, const char *path, struct err *e)
             n_registries++;
         snprintf(old, sizeof(old), "%s/%s", directory, files[i]->d_name);
         bool is_new = strcmp(old, path) == 0; /* It is not the first if the clock has gone back. */
-        if (i >= KEPT_BACKUPS && !stands_for_registry && !is_new && unlink(old) != 0 && errno != ENOENT)
+        bool is_kept = i < KEPT_BACKUPS || stands_for_registry || is_new;
+        if (!is_kept && unlink(old) != 0 && errno != ENOENT)
             rc = fail("delete", old, e);
     }
     free_files(files, n);

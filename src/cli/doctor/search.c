@@ -236,17 +236,20 @@ static bool has_address(const struct doctor *d, const char *name, uint16_t type)
 }
 
 /* After an empty response for a service, clients add each search domain to its full name. */
-static void check_wildcards(struct doctor *d, char *list)
+static void check_wildcards(struct doctor *d, const char *served)
 {
-    char name[DOCTOR_NAME_MAX + DOCTOR_SEARCH_MAX], *rest = NULL;
+    char list[DOCTOR_SEARCH_MAX], name[DOCTOR_NAME_MAX + DOCTOR_SEARCH_MAX + sizeof("any-service.")], *rest = NULL;
+    read_host_list(d, list);
     for (char *domain = strtok_r(list, BLANKS, &rest); domain != NULL; domain = strtok_r(NULL, BLANKS, &rest)) {
-        snprintf(name, sizeof(name), "any-service.%s.%s", d->domain, domain);
+        snprintf(name, sizeof(name), "any-service.%s.%s", served, domain);
         if (!is_external(d, domain) || (!has_address(d, name, DNS_A) && !has_address(d, name, DNS_AAAA)))
             continue;
+        if (doctor_can_access(d, RESOLVER_ADDRESSES, F_OK))
+            buf_puts(&d->advice, "First follow any advice about the local resolver. If that does not help:\n");
         buf_printf(&d->advice,
                    "Add a TXT record for %s.%s to that zone, which ends the wildcard there.\n"
                    "If the wildcard is an address= line of dnsmasq, add: address=/%s.%s/\n",
-                   d->domain, domain, d->domain, domain);
+                   served, domain, served, domain);
         doctor_report(d, DOCTOR_ERROR,
                       "a wildcard in the search domain %s gives %s an address, so a service's name can lead to another "
                       "machine",
@@ -264,6 +267,11 @@ void doctor_search(struct doctor *d)
         check_capture(d, list, "It comes from the host's name. Add `search .` to resolv.conf, or rename the host.");
     if (environment_list(d) != NULL)
         check_capture(d, environment_list(d), "Remove it from the environment variable LOCALDOMAIN.");
-    check_wildcards(d, list);
+
+    char served[DOCTOR_NAME_MAX];
+    check_wildcards(d, d->domain);
+    for (unsigned i = 0; server_info_row(buf_cstr(&d->info), "domain_", i, served, sizeof(served)); i++)
+        if (!is_service_domain(d, served))
+            check_wildcards(d, served);
     check_links(d);
 }

@@ -345,7 +345,7 @@ join_as_server() {
 finish_joining() {
     ensure "write $client_config, and start the agent" start_agent
     [ ! -e "$own_instances" ] || step "hand this host's instances to the agent" hand_over_instances
-    ! is_restoring || step "wait up to $hold_max_s s for the results of checks, and then serve DNS to other hosts" open_dns
+    ! is_restoring || step "wait up to $hold_max_s s for check results, and then serve DNS to other hosts" open_dns
     ensure "start the timer that follows changes of the servers" start_refresh_timer
     [ -z "$with_resolver" ] || ensure_resolver "the cluster"
 }
@@ -829,7 +829,7 @@ First finish with sudo rollcall cluster ca switch and retire, or else start agai
     done
     conclude "$name has left the cluster.$advice"
     ! runs_node || conclude "rollcalld has its earlier registrations and settings again, and no token that was added since."
-    [ -z "$(ls -A $backups 2>/dev/null)" ] || conclude "The backups in $backups are kept, and contain the cluster's secrets."
+    [ -z "$(ls -A $backups 2>/dev/null)" ] || conclude "The backups in $backups are kept, and contain secrets."
 }
 
 command_leave() {

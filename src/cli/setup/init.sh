@@ -191,7 +191,7 @@ check_standalone() {
     if is_standalone && is_restoring; then
         read_standalone
         services=$(services_in_backup '.source // "" | startswith("file ") | not' | paste -s -d ' ')
-        [ -z "$services" ] || confirm "The cluster will have the backup instead of this server's instances of: $services"
+        [ -z "$services" ] || confirm "The backup will replace this server's instances of: $services"
     elif is_standalone; then
         read_standalone
         check_shared_rights
@@ -243,7 +243,7 @@ command_init() {
     finish_joining
     [ -n "$is_dry_run" ] || warn_of_loopback_instances
     [ -z "$has_moved" ] || conclude "Next, run on every other host: sudo rollcall cluster refresh $address"
-    [ ! -e "$tmp/incomplete" ] || fail "the cluster is running, but lacks the records of the backup that are named above"
+    [ ! -e "$tmp/incomplete" ] || fail "the cluster is running, but lacks the records that are named above"
     report_changes "The cluster is running. Keep a copy of $ca_key and of $backups on another machine."
 }
 

@@ -11,7 +11,7 @@ try_backup() { as_own_admin restore --dry-run --json -- "$backup_file" >"$tmp/tr
 # A few invalid records must not prevent a recovery. Without its settings, the cluster might serve another domain.
 check_backup() {
     local settings
-    [ -f "$backup_file" ] && [ -r "$backup_file" ] || fail "cannot read the backup $backup_file"
+    [ -f "$backup_file" ] || fail "cannot read the backup $backup_file"
     with_private_server try_backup store.type=memory
     grep -q '^{"event":"checked"' "$tmp/trial" || fail "$backup_file is not a usable backup; nothing has changed"
     cp "$backup_file" "$tmp/backup.json"
@@ -24,7 +24,7 @@ check_backup() {
 
 check_old_ca_key() {
     if [ -e "$ca_key" ]; then
-        openssl x509 -in "$ca_key" -noout &>/dev/null && openssl pkey -in "$ca_key" -noout &>/dev/null ||
+        { openssl x509 -in "$ca_key" -noout && openssl pkey -in "$ca_key" -noout; } &>/dev/null ||
             fail "$ca_key is not a CA key with its certificate; nothing has changed"
     elif ! has_certificates && [ -z "$is_forced" ]; then
         fail "the hosts trust only the old CA, so put your copy of its key at $ca_key." \
@@ -43,7 +43,7 @@ describe_backup() {
             | section("It has these drains, which may have ended since:")),
         ([.services[] | select(.lease == null and .checks == null) | "\(.name) \(.id) at \(.address)"]
             | section("It has these permanent instances without a check, which may be gone:"))' "$tmp/backup.json" >&2
-    say "warning: tokens that were revoked since then are valid again, and hosts invited since then need new invitations."
+    say "warning: tokens that were revoked since are valid again, and hosts invited since need new invitations."
 }
 
 # Keeps the identity and the certificates. Without the stamps, every service is started anew.
@@ -73,7 +73,7 @@ plan_rebuild() {
         [ "$role" = server ] || fail "this host has joined a cluster; run sudo rollcall cluster leave first"
         for each in "${servers[@]}"; do
             ! member_responds "$each" || fail "etcd is running on $each. To add what the cluster lacks, run" \
-                "sudo rollcall restore $backup_file. To replace the cluster, first stop etcd and rollcalld on all servers"
+                "sudo rollcall restore $backup_file. To replace it, first stop etcd and rollcalld on all servers"
         done
         for each in $(other_servers); do
             ! connects "$each:$registry_port" ||

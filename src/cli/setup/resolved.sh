@@ -104,8 +104,9 @@ print_replaced_servers() {
 # Prints a routing domain for each served domain that a search domain may follow. Otherwise such a name would go to the
 # link that has the search domain, and not to the local resolver, which denies it.
 print_search_routes() { # SERVED_DOMAIN...
-    local search served
-    for search in $(sed -n 's/^search //p' /run/systemd/resolve/resolv.conf 2>/dev/null); do
+    local list search served
+    list=$(sed -n 's/^search //p' /run/systemd/resolve/resolv.conf 2>/dev/null) || :
+    for search in $list; do
         for served in "${@,,}"; do
             [[ $search == . || ! $served =~ \.(local|internal|consul)$ ]] || echo "~$served.${search,,}"
         done
@@ -122,10 +123,19 @@ has_search_routes() {
     done
 }
 
+# A global search domain is routed already, and a routing domain of the same name would replace it.
+print_routes() {
+    local own each
+    own=$(resolved_setting Domains)
+    for each in "${resolver_domains[@]}"; do
+        is_among "${each,,}" "${own,,}" || is_among "${each,,}." "${own,,}" || echo "~$each"
+    done
+}
+
 # Docker gives containers the servers of systemd-resolved. Most clients use only three, so these hide any that follow.
 print_resolved_drop_in() {
-    printf '%s\n[Resolve]\nDNS=\nDNS=%s\nDomains=%s\n' "$resolver_generated" "${name_servers[*]}" \
-        "${resolver_domains[*]/#/\~}"
+    printf '%s\n[Resolve]\nDNS=\nDNS=%s\n' "$resolver_generated" "${name_servers[*]}"
+    print_routes | xargs -r echo | sed 's/^/Domains=/'
     print_search_routes "${served_domains[@]}" | sed 's/^/Domains=/'
     print_cache_settings
     print_replaced_servers
@@ -163,7 +173,7 @@ reload_resolved() {
 }
 
 # Omits the comments, and the lines of print_search_routes.
-print_essential_settings() { awk '!/^#/ && !(/^Domains=/ && n++)' "$1" 2>/dev/null; } # DROP_IN
+print_essential_settings() { sed -E '/^#/d; /^Domains=~[^ ]+\.(local|internal|consul)\.[^ ]+$/d' "$1" 2>/dev/null; }
 
 # Reloads systemd-resolved only if those settings change. when_changed would also reload where it finds no stamp.
 update_resolved_drop_in() {
@@ -191,7 +201,7 @@ configure_resolved() {
     fi
     # The local resolver would notice the marked lines only after a while.
     [ -z "$is_changed" ] || quietly systemctl try-reload-or-restart "$resolver_unit"
-    [ -z "$is_changed" ] || has_search_routes || say "The new routes for search domains apply once you run: $restart_resolved"
+    [ -z "$is_changed" ] || has_search_routes || say "New search domains apply once you run: $restart_resolved"
 }
 
 # Fails if the host's sources or its cache settings have changed since configure_resolved.

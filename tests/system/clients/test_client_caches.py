@@ -1,7 +1,6 @@
 """The settings that contrib/clients/README.md recommends for PHP, Squid and dnsmasq, each tried with and without.
 tests/system/interop unpacks the first two into PEERS/applications/debian."""
 
-import os
 import re
 import sys
 from pathlib import Path
@@ -44,7 +43,7 @@ def recommendation(program):
 def terminal(tmp_path):
     terminal = Terminal(tmp_path)
     terminal.install()
-    terminal.run(f"""mount -t overlay none -o lowerdir=/usr:{os.environ["ROLLCALL_TEST_PEERS"]}/applications/debian/usr /usr &&
+    terminal.run("""mount -t overlay none -o lowerdir=/usr:$ROLLCALL_TEST_PEERS/applications/debian/usr /usr &&
         mount -t tmpfs none /var/log && echo nameserver 127.0.0.1 >/etc/resolv.conf""")
     terminal.start_server()
     for address in OLD, NEW:
@@ -86,4 +85,5 @@ def test_dnsmasq_after_a_pause(terminal, is_set):
     terminal.start(f"""LD_LIBRARY_PATH={dnsmasq.env.get("LD_LIBRARY_PATH", "")} {dnsmasq.program} -k --conf-file= \\
         --pid-file=$PWD/pid --listen-address=127.0.0.9 --bind-interfaces --no-resolv --server=127.0.0.1 {option}""")
     terminal.wait(lookup, OLD)
-    terminal.run(f"rollcall register web {NEW} 80 --id one --ttl 0 && sleep 3 && {lookup}", "... " + (NEW if is_set else OLD))
+    terminal.run(f"rollcall register web {NEW} 80 --id one --ttl 0 && sleep 3")  # A query would refresh the cache.
+    terminal.run(lookup, NEW if is_set else OLD)

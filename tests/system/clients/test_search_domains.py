@@ -102,8 +102,8 @@ def test_other_names_resolve_as_before(site, way):
 [forward service.local.real.corp.example]\nupstreams = {OPEN_DNS}\n""")
     connect(site, way)
     set_wildcard(site, f"A {WILDCARD}")
-    for name in ("www.consul", "git.internal", "nas.local", "a.myservice.local", "service.local", "dc.corp.local", "web.svc.example",
-                 "api.service.local.real"):
+    for name in ("www.consul", "git.internal", "nas.local", "a.myservice.local", "service.local", "dc.corp.local",
+                 "web.svc.example", "api.service.local.real"):
         assert site.resolves(f"{name}.corp.example.", WILDCARD), name
     for name in "WEB.Service.Local", "blue.web.service.consul", "web.service.local.lab":
         assert site.resolves(f"{name}.corp.example."), name
@@ -131,14 +131,24 @@ def test_a_new_search_domain_does_not_reload_systemd_resolved(site):
     assert site.resolves(f"{WEB}.lab.corp.example.") and site.complaints() == ""
 
 
+def test_a_global_search_domain_stays_if_the_server_forwards_it(site):
+    site.start_server(f"[forward corp.example]\nupstreams = {ROUTER}\n")
+    site.start_resolved("Domains=corp.example")
+    site.host.run(ENABLE)
+    assert "search corp.example" in site.host.run("cat /run/systemd/resolve/stub-resolv.conf")
+    assert site.resolves("wiki.corp.example", "10.99.0.1") and site.resolves(WEB, WEB_ADDRESS)
+
+
 @pytest.mark.parametrize("record", [f"A {WILDCARD}", f"AAAA {WILDCARD_V6}"])
 def test_doctor_finds_a_wildcard_that_rollcall_cannot_stop(site, record):
     def advice():
         findings = json.loads(site.host.attempt(f"rollcall -s {SERVER}:5380 doctor --json").stdout)
         return [f["advice"] for f in findings if (f["check"], f["state"]) == ("search", "error")]
 
+    site.start_server("[dns]\ndomain = service.local, service.consul\n")
     assert advice() == []
     set_wildcard(site, record)
-    assert "TXT record for service.local.corp.example " in advice()[0]
+    first, second = advice()
+    assert "TXT record for service.local.corp.example " in first and "service.consul.corp.example" in second
     site.host.run(ENABLE)
     assert advice() == []

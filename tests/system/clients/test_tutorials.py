@@ -431,8 +431,8 @@ def test_upgrades(terminal, guide):
 @pytest.mark.extended
 def test_backups(terminal, guide):
     terminal.start_server()
-    terminal.run("""rollcall register web 10.0.0.5 80 --id one --ttl 0 && rollcall backup --rotate /var/backups/rollcall &&
-        rollcall deregister web one""")
+    terminal.run("""rollcall register web 10.0.0.5 80 --id one --ttl 0 &&
+        rollcall backup --rotate /var/backups/rollcall && rollcall deregister web one""")
     guide.run("sudo rollcall restore --deregistered")
     serves(terminal, "web", "10.0.0.5")
     terminal.stop_server()

@@ -216,7 +216,8 @@ def test_doctor_names_missing_backups(boot):
 
     [a] = boot("a")
     link = "/etc/systemd/system/timers.target.wants/rollcall-backup.timer"
-    a.run(f"systemctl start rollcalld; mkdir -p $(dirname {link}); ln -sf timer {link}; touch -h -d '9 days ago' {link}")
+    a.run(f"""systemctl start rollcalld
+        mkdir -p $(dirname {link}); ln -sf timer {link}; touch -h -d '9 days ago' {link}""")
     assert not warns(), "there is nothing to save"
     a.run("rollcall register db 10.0.0.9 80 --ttl 0")
     assert warns()

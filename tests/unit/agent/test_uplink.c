@@ -475,7 +475,7 @@ static void test_a_crash_outlasts_an_outage_unless_the_instance_returns(void **s
     static const char *const expected[] = {
         [STAYS_AWAY] = REGISTER CRASHED,
         [RETURNS] = REGISTER,
-        [RETURNS_AND_STOPS] = "",
+        [RETURNS_AND_STOPS] = "AGENT h; ",
     };
     for (size_t fate = 0; fate < ARRAY_LEN(expected); fate++) {
         start_empty();
