@@ -473,8 +473,8 @@ static void test_a_crash_outlasts_an_outage_unless_the_instance_returns(void **s
 {
     enum { STAYS_AWAY, RETURNS, RETURNS_AND_STOPS };
     static const char *const expected[] = {
-        [STAYS_AWAY] = REGISTER CRASHED,
-        [RETURNS] = REGISTER,
+        [STAYS_AWAY] = "AGENT h; " REGISTER CRASHED,
+        [RETURNS] = "AGENT h; " REGISTER,
         [RETURNS_AND_STOPS] = "AGENT h; ",
     };
     for (size_t fate = 0; fate < ARRAY_LEN(expected); fate++) {
