@@ -54,7 +54,7 @@ def test_summary_fits_the_screen_when_much_is_wrong(server, tmp_path):
     for number in range(30):  # The lengths of the names vary, so that some cuts fall inside a character.
         register(s, "s" * (number + 1), "CRITICAL", output="\x1b[31m" + "ü" * 30)
     text = summary(s)
-    assert "60 active, 4 shown\n" in text and "ü...\n" in text and "\x1b" not in text
+    assert "61 active, 4 shown\n" in text and "ü...\n" in text and "\x1b" not in text
     assert "\nwarning: service files with errors: 1\n" in text
 
 

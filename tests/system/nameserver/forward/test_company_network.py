@@ -20,7 +20,7 @@ pytestmark = pytest.mark.third_party
 COMPANY, PUBLIC = "10.77.0.53", "8.8.8.8"
 SEARCH = "search corp.local svc.cluster.local example.com\n"
 DOMAINS = ("corp.local", "svc.cluster.local", "local", "example.com", "internal", "lan", "test", "home.arpa", "onion",
-           "invalid", "localhost", "localhost.example.com", "myservice.local", "service.local.example.com", "")
+           "invalid", "localhost", "localhost.example.com", "myservice.local", "service.localnet.example.com", "")
 NETWORKS = ("10.9.0.0/16", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "169.254.0.0/16", "127.8.0.0/16",
             "198.51.100.0/24", "198.18.0.0/15", "fd00::/8", "fe80::/64", "2001:db8::/32")
 OTHER_RECORDS = [
