@@ -66,7 +66,7 @@ static int limit_file_size(const char *directory, struct err *e)
     if (statvfs(directory, &fs) != 0 || getrlimit(RLIMIT_FSIZE, &limit) != 0)
         return fail("examine", directory, e);
     if (fs.f_blocks == 0)
-        return 0; /* The file system does not tell. */
+        return 0; /* The file system reports no size. */
 
     uint64_t free_bytes = (uint64_t)fs.f_bavail * fs.f_frsize;
     uint64_t reserve = MIN(RESERVE_BYTES, (uint64_t)fs.f_blocks * fs.f_frsize / RESERVE_SHARE);

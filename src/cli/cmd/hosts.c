@@ -22,9 +22,9 @@ static void write_row(struct screen_table *t, const struct reply *host)
     if (holder != NULL)
         buf_printf(&problems, "%s has the same name", holder);
     if (fault != NULL)
-        buf_printf(&problems, "%s%s", problems.len > 0 ? "; " : "", fault);
+        buf_puts(buf_separate(&problems, "; "), fault);
     if (reply_field_is_true(host, "invalid_file"))
-        buf_printf(&problems, "%sa file is invalid", problems.len > 0 ? "; " : "");
+        buf_puts(buf_separate(&problems, "; "), "a file is invalid");
 
     screen_cell(t, reply_field_text(host, "name", "?"));
     screen_cell(t, reply_field_text(host, "address", "?"));

@@ -98,7 +98,8 @@ static void select_items(struct restore *r)
 
     struct reply hosts = {.type = REPLY_NULL};
     size_t n_selected = 0;
-    cli_fetch_optional(r->registrar.cli, "HOSTS", NULL, &hosts);
+    if (!r->is_same_registry)
+        cli_fetch_optional(r->registrar.cli, "HOSTS", NULL, &hosts);
     for (size_t i = 0; i < file->n; i++)
         if (r->is_same_registry || is_of_listed_agent(&file->items[i], &hosts))
             r->skipped.items[r->skipped.n++] = file->items[i];

@@ -37,19 +37,16 @@ static bool expires_before_ca(const struct doctor *d, const char *node)
 }
 
 /* Before release 2.2, `rollcall cluster` issued certificates for three years. */
-static void check_lifetimes(struct doctor *d)
+static void check_lifetimes(struct doctor *d, const char *own_name)
 {
     char node[DOCTOR_LISTEN_MAX], name[INFO_ITEM_TEXT_MAX];
-    struct cluster_identity self;
-    if (!doctor_read_identity(d, &self) || strcmp(self.role, "server") != 0)
-        return;
     bool has_ca_key = doctor_can_access(d, CLUSTER_DIR "/ca-key.pem", F_OK);
 
     for (unsigned i = 0; server_info_row(buf_cstr(&d->info), "node", i, node, sizeof(node)); i++) {
         if (!expires_before_ca(d, node))
             continue;
         info_item_text(node, "name", name);
-        if (has_ca_key && strcmp(name, self.name) == 0)
+        if (has_ca_key && strcmp(name, own_name) == 0)
             buf_puts(&d->advice, "sudo rollcall cluster renew\n");
         else
             buf_printf(&d->advice, "sudo rollcall cluster renew %s | ssh %s sudo rollcall cluster join\n", name, name);
@@ -75,12 +72,15 @@ static void check_file(struct doctor *d, const char *path)
 void doctor_certificates(struct doctor *d)
 {
     struct cluster_identity self;
-    if (d->root[0] == '\0' && geteuid() == 0 && doctor_read_identity(d, &self)) {
-        if (strcmp(self.role, "host") != 0)
-            check_file(d, CLUSTER_DIR "/node.pem");
-        if (strcmp(self.role, "server") == 0)
-            check_file(d, CLUSTER_DIR "/member.pem");
-    }
+    bool runs_node = doctor_read_identity(d, &self) && strcmp(self.role, "host") != 0;
+    bool is_server = runs_node && strcmp(self.role, "server") == 0;
+    bool can_read_files = d->root[0] == '\0' && geteuid() == 0;
+
+    if (runs_node && can_read_files)
+        check_file(d, CLUSTER_DIR "/node.pem");
+    if (is_server && can_read_files)
+        check_file(d, CLUSTER_DIR "/member.pem");
     doctor_repeat_alerts(d, "certificate");
-    check_lifetimes(d);
+    if (is_server)
+        check_lifetimes(d, self.name);
 }

@@ -161,7 +161,7 @@ void doctor_local_resolver(struct doctor *d);
 void doctor_files(struct doctor *d); /* has this host's programs test their files, and repeats alerts about files */
 void doctor_certificates(struct doctor *d); /* says which certificates need a renewal */
 void doctor_backup(struct doctor *d);       /* warns if the enabled timer has written no backup for days */
-void doctor_cluster(struct doctor *d);      /* checks that a server of a cluster still has its address */
+void doctor_cluster(struct doctor *d);      /* finds a server's lost address, and an unfinished restore */
 void doctor_consul(struct doctor *d);       /* warns of a stalled import, and of hosts that contend for an ID */
 void doctor_address(struct doctor *d);      /* suggests a better address than one that was kept at an upgrade */
 void doctor_agents(struct doctor *d);       /* says what the agents report on their hosts */

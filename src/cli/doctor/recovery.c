@@ -14,20 +14,26 @@
 #define DAY_S         (24 * 3600)
 #define OVERDUE_DAYS  3
 
+/* A node of an application host has no admin token, and so takes no backups. */
+static bool should_have_backups(struct doctor *d)
+{
+    struct cluster_identity self;
+    bool has_data = d->is_server_local && server_info_number(buf_cstr(&d->info), "instances") > 0;
+    bool is_mere_node = doctor_read_identity(d, &self) && strcmp(self.role, "server") != 0;
+    return has_data && !is_mere_node && !doctor_is_dev(d);
+}
+
 void doctor_backup(struct doctor *d)
 {
     char path[PATH_MAX];
     struct stat link;
-    struct cluster_identity self;
-    bool has_data = d->is_server_local && server_info_number(buf_cstr(&d->info), "instances") > 0;
-    bool is_mere_node = doctor_read_identity(d, &self) && strcmp(self.role, "server") != 0;
     snprintf(path, sizeof(path), "%s" ENABLED_TIMER, d->root);
-    if (!has_data || is_mere_node || doctor_is_dev(d) || lstat(path, &link) != 0)
+    if (!should_have_backups(d) || lstat(path, &link) != 0)
         return;
 
     snprintf(path, sizeof(path), "%s" ROTATION_DIR, d->root);
     if (access(path, F_OK) == 0 && access(path, R_OK) != 0)
-        return; /* Only root can tell. */
+        return; /* Only root can list the backups. */
     long days = (long)(time(NULL) - MAX(link.st_mtime, rotation_newest(path))) / DAY_S;
     if (days < OVERDUE_DAYS)
         return;

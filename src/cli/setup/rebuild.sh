@@ -46,7 +46,7 @@ describe_backup() {
     say "warning: tokens that were revoked since are valid again, and hosts invited since need new invitations."
 }
 
-# Keeps the identity and the certificates. Without the stamps, every service is started anew.
+# Keeps the identity and the certificates. Without the stamps, every service is restarted.
 discard_cluster() {
     systemctl stop rollcalld
     set_etcd_data_aside

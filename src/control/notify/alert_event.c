@@ -270,7 +270,7 @@ void alert_tracker_condition(struct alert_tracker *tracker, const struct conditi
     struct alert *alert = alerts_find(&tracker->alerts, NULL, c->subject);
     if (c->reason != NULL && is_raised(alert) && c->severity > alert->severity) {
         alert->severity = c->severity;
-        alert->notified = 0; /* Those who have had the warning must hear of this too. */
+        alert->notified = 0; /* The notifiers that received the warning must receive this too. */
         update.has_new_cause = true;
     }
     alert = update_alert(tracker, alert, &update);
