@@ -54,8 +54,8 @@ struct source_instance {
 struct source *inventory_add_source(struct inventory *inventory);
 
 /* Replaces the instances under `key`, such as a file name or a container ID, and copies what it needs. Repeating a call
- * changes nothing. Returns 0, or ERR_BADARG for a forbidden check or an ID that another key has. After an
- * error, which the caller reports, the key keeps its instances. */
+ * changes nothing. Returns 0 or an error, which the caller reports. After ERR_BADARG, for a forbidden check, the key
+ * keeps its instances. ERR_BLOCKED means that another key has one of the IDs, and only that instance was skipped. */
 int source_put(struct source *s, const char *key, const struct source_instance *instances, size_t n,
                struct err *e) MUST_CHECK;
 /* Removes the instances under `key`. Ignores an unknown key. */

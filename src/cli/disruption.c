@@ -10,7 +10,9 @@
 #include "base/xalloc.h"
 #include "client/cmdline/screen.h"
 #include "model/registry/override/override.h"
-#include "model/spec/spec.h"
+#include "platform/net/socket_address.h"
+
+#define SETTLE_MS 10000 /* how long an instance must have lasted if its predecessors were in a crash loop */
 
 /* Some instances of a listing, which it borrows. */
 struct instance_subset {
@@ -22,6 +24,7 @@ struct assessment {
     struct cli *cli;
     const struct disruption_scope *scope;
     enum disruption_question question;
+    const struct disruption *before; /* See disruption_reassess. Otherwise NULL. */
     struct disruption *out;
     uint64_t waited_ms;   /* from scope->start_ms to the first request */
     struct reply nodes;   /* The reply to NODES, once it is needed. */
@@ -76,6 +79,19 @@ static bool list_has(const struct reply *list, const char *label)
         if (label_equal(reply_text(&list->items[i], ""), label))
             return true;
     return false;
+}
+
+bool disruption_is_own_file_instance(const struct disruption_scope *scope, const struct reply *instance)
+{
+    struct address address;
+    const char *text = reply_field_text(instance, "address", "");
+    if (reply_field_text(instance, "file", NULL) == NULL || address_parse(text, &address, NULL) != 0)
+        return false;
+    if (host_is_loopback(text))
+        return host_is_loopback(strrchr(scope->host, '@') + 1);
+
+    const struct ip_endpoint at = ip_endpoint_of(!address.has_v4, address.has_v4 ? address.v4 : address.v6, 1);
+    return (address.has_v4 || address.has_v6) && socket_address_is_own(&at);
 }
 
 /* ── whether an instance works ── */
@@ -140,6 +156,10 @@ static void add_awaited(struct assessment *a, const char *id, const char *condit
     buf_puts(out, ": ");
     screen_text(out, condition);
     buf_putc(out, ')');
+
+    buf_puts(&a->out->exceptions, "--except ");
+    screen_text(&a->out->exceptions, a->service);
+    buf_putc(&a->out->exceptions, ' ');
 }
 
 /* Awaits the service unless one of the candidates works, or there is none. */
@@ -167,7 +187,7 @@ static void await_new_probes(struct assessment *a, struct instance_subset target
     for (size_t i = 0; i < targets.n; i++) {
         bool has_own_drain = reply_field_is_true(targets.items[i], "draining");
         bool has_host_drain = reply_field(targets.items[i], "host_drain") != NULL;
-        bool has_other_drain = a->scope->host != NULL ? has_own_drain : has_host_drain;
+        bool has_other_drain = a->scope->service == NULL ? has_own_drain : has_host_drain;
         if (has_other_drain || !is_drained(targets.items[i]))
             continue;
         const struct reply *instance = owners_view(a, targets.items[i]);
@@ -176,29 +196,6 @@ static void await_new_probes(struct assessment *a, struct instance_subset target
             return;
         }
     }
-}
-
-/* Returns whether the alert is that of an instance which has crashed or expired. It may have returned since. */
-static bool is_loss(const struct reply *alert)
-{
-    const char *event = reply_field_text(alert, "event", "");
-    return strcmp(event, "crashed") == 0 || strcmp(event, "expired") == 0;
-}
-
-static int await_replacement(struct assessment *a)
-{
-    struct reply alerts;
-    int status = cli_request(a->cli, (const char *const[]){"ALERTS", "LIST", a->service}, 3, REPLY_LIST, &alerts);
-    if (status != CLI_OK)
-        return status;
-    for (size_t i = 0; i < alerts.n; i++) {
-        if (is_loss(&alerts.items[i]) && reply_field_is_true(&alerts.items[i], "gone")) {
-            add_awaited(a, id_of(&alerts.items[i]), reply_field_text(&alerts.items[i], "event", ""));
-            break;
-        }
-    }
-    reply_fini(&alerts);
-    return CLI_OK;
 }
 
 /* ── names that become empty ── */
@@ -248,27 +245,49 @@ static bool match_exception(struct assessment *a)
     return is_excepted;
 }
 
-/* `others` are undrained. So are `targets`, if the question is DISRUPTION_IS_RELEASED. */
-static int judge_service(struct assessment *a, struct instance_subset targets, struct instance_subset others)
+/* Returns a target of the service that is up, or was before the drain, or else NULL. One that has yet to be probed may
+ * be the only instance that works, so its grade suffices here. */
+static const struct disruption_target *find_needed_target(const struct assessment *a)
+{
+    const struct disruption *d = a->before != NULL ? a->before : a->out;
+    for (size_t i = 0; i < d->n_targets; i++)
+        if (d->targets[i].is_up && label_equal(d->targets[i].service, a->service))
+            return &d->targets[i];
+    return NULL;
+}
+
+/* `others` are undrained. If the question is DISRUPTION_IS_RELEASED, `targets` have no operator's drain. */
+static void judge_service(struct assessment *a, struct instance_subset targets, struct instance_subset others)
 {
     if (a->question == DISRUPTION_MAY_RELEASE) {
         await_new_probes(a, targets);
-        return CLI_OK;
+        return;
     }
     if (a->question == DISRUPTION_IS_RELEASED) {
         if (targets.n > 0)
             screen_text(buf_separate(&a->out->released, ", "), a->service);
         await_one_of(a, targets);
-        return CLI_OK;
+        return;
     }
+
     note_emptied(a, targets, others);
-    /* A target that has yet to be probed may be the only instance that works, so its grade suffices here. */
-    if (a->question == DISRUPTION_WHAT_IS_LEFT || !any_is_up(targets))
-        return CLI_OK;
-    if (others.n == 0)
-        return await_replacement(a);
-    await_one_of(a, others);
-    return CLI_OK;
+    const struct disruption_target *needed = find_needed_target(a);
+    if (needed != NULL && others.n == 0)
+        add_awaited(a, needed->id, "it is the last one in service");
+    else if (needed != NULL)
+        await_one_of(a, others);
+}
+
+static void add_target(struct assessment *a, const struct reply *instance)
+{
+    struct disruption *d = a->out;
+    d->targets = xreallocarray(d->targets, d->n_targets + 1, sizeof(*d->targets));
+    struct disruption_target *target = &d->targets[d->n_targets++];
+    CSTR_COPY(target->service, a->service);
+    CSTR_COPY(target->id, id_of(instance));
+    target->is_up = is_up(instance);
+    target->has_own_drain = reply_field_is_true(instance, "draining");
+    d->n_undrained += !is_drained(instance);
 }
 
 /* Judges a->service, whose targets have the `n` IDs. Sorts these. */
@@ -279,41 +298,59 @@ static int assess_service(struct assessment *a, const char **ids, size_t n)
     if (status != CLI_OK)
         return status;
     reply_trim_padding(&listing);
+
     qsort(ids, n, sizeof(*ids), cstr_compare_items);
     struct instance_subset targets = {.items = xcalloc(listing.n + 1, sizeof(*targets.items))};
     struct instance_subset others = {.items = xcalloc(listing.n + 1, sizeof(*others.items))};
+    bool selects_files = a->scope->is_self && a->scope->service != NULL;
+    size_t n_earlier = a->out->n_targets;
     for (size_t i = 0; i < listing.n; i++) {
         const struct reply *instance = &listing.items[i];
         const char *id = id_of(instance);
-        if (bsearch(&id, ids, n, sizeof(*ids), cstr_compare_items) == NULL) {
-            if (!is_drained(instance))
-                others.items[others.n++] = instance;
-            continue;
+        if (bsearch(&id, ids, n, sizeof(*ids), cstr_compare_items) != NULL ||
+            (selects_files && disruption_is_own_file_instance(a->scope, instance))) {
+            add_target(a, instance);
+            bool is_restarting = reply_field_is_true(instance, "stopping");
+            if (a->question != DISRUPTION_IS_RELEASED || !is_drained(instance) || is_restarting)
+                targets.items[targets.n++] = instance;
+        } else if (!is_drained(instance)) {
+            others.items[others.n++] = instance;
         }
-        a->out->n_targets++;
-        a->out->n_undrained += !is_drained(instance);
-        if (a->question != DISRUPTION_IS_RELEASED || !is_drained(instance))
-            targets.items[targets.n++] = instance;
     }
-    if (!match_exception(a))
-        status = judge_service(a, targets, others);
+
+    bool is_excepted = match_exception(a);
+    bool has_left = n > 0 && a->out->n_targets == n_earlier;
+    if (!is_excepted && has_left && a->scope->host != NULL && a->question == DISRUPTION_IS_RELEASED)
+        add_awaited(a, ids[0], "it has just left");
+    else if (!is_excepted)
+        judge_service(a, targets, others);
+
     free(targets.items);
     free(others.items);
     a->owner = NULL;
     reply_fini(&a->owner_listing);
     reply_fini(&listing);
-    return status;
+    return CLI_OK;
 }
 
-static bool lists_service(const struct reply *listing, const char *service)
+/* ── hosts ── */
+
+static const char *service_of(const struct reply *item)
+{
+    return reply_field_text(item, "service", "");
+}
+
+static bool has_settled_instance(const struct reply *listing, const char *service)
 {
     for (size_t i = 0; i < listing->n; i++)
-        if (label_equal(reply_field_text(&listing->items[i], "service", ""), service))
+        if (label_equal(service_of(&listing->items[i]), service) &&
+            reply_field_number(&listing->items[i], "registered_ms", 0) >= SETTLE_MS)
             return true;
     return false;
 }
 
-/* Awaits each service that the host's listing lacks because its instance there has crashed or expired. */
+/* Awaits each service whose instance on the host has crashed or expired. The alert outlasts its return only in a crash
+ * loop, in which it may work for a moment each time. */
 static int await_lost_services(struct assessment *a, const struct reply *listing)
 {
     struct override_host host;
@@ -324,19 +361,36 @@ static int await_lost_services(struct assessment *a, const struct reply *listing
     int status = cli_request(a->cli, (const char *const[]){"ALERTS"}, 1, REPLY_LIST, &alerts);
     if (status != CLI_OK)
         return status;
+
     for (size_t i = 0; i < alerts.n; i++) {
         const struct reply *alert = &alerts.items[i];
-        bool is_on_host = check_tags_contain(reply_field_text(alert, "address", ""), host.text);
-        a->service = reply_field_text(alert, "service", "");
-        bool is_missing = is_loss(alert) && is_on_host && !lists_service(listing, a->service);
-        if (is_missing && !match_exception(a))
-            add_awaited(a, id_of(alert), reply_field_text(alert, "event", ""));
+        const char *event = reply_field_text(alert, "event", "");
+        a->service = service_of(alert);
+        bool is_loss = strcmp(event, "crashed") == 0 || strcmp(event, "expired") == 0;
+        bool is_in_scope = check_tags_contain(reply_field_text(alert, "address", ""), host.text) &&
+                           (a->scope->service == NULL || label_equal(a->scope->service, a->service));
+        if (is_loss && is_in_scope && !has_settled_instance(listing, a->service) && !match_exception(a))
+            add_awaited(a, id_of(alert), event);
     }
     reply_fini(&alerts);
     return CLI_OK;
 }
 
-/* Judges each service of the host. Its listing keeps the instances of a service together. */
+/* Judges a->service, whose targets are those in the listing of the host. */
+static int assess_on_host(struct assessment *a, const struct reply *listing)
+{
+    const char **ids = xcalloc(listing->n + 1, sizeof(*ids));
+    size_t n = 0;
+    for (size_t i = 0; i < listing->n; i++)
+        if (label_equal(service_of(&listing->items[i]), a->service))
+            ids[n++] = id_of(&listing->items[i]);
+
+    int status = assess_service(a, ids, n);
+    free(ids);
+    return status;
+}
+
+/* Judges the selected service of the host, or else each one. Its listing keeps the instances of a service together. */
 static int assess_host(struct assessment *a)
 {
     struct reply listing;
@@ -344,38 +398,55 @@ static int assess_host(struct assessment *a)
     if (status != CLI_OK)
         return status;
     reply_trim_padding(&listing);
-    const char **ids = xcalloc(listing.n + 1, sizeof(*ids));
-    for (size_t i = 0; i < listing.n && status == CLI_OK;) {
-        size_t n = 0;
-        a->service = reply_field_text(&listing.items[i], "service", "");
-        while (i < listing.n && strcmp(reply_field_text(&listing.items[i], "service", ""), a->service) == 0)
-            ids[n++] = id_of(&listing.items[i++]);
-        status = assess_service(a, ids, n);
+
+    if (a->scope->service != NULL)
+        status = assess_on_host(a, &listing);
+    for (size_t i = 0; a->scope->service == NULL && i < listing.n && status == CLI_OK; i++) {
+        if (cstr_equal(a->service, service_of(&listing.items[i])))
+            continue;
+        a->service = service_of(&listing.items[i]);
+        status = assess_on_host(a, &listing);
     }
+
     if (status == CLI_OK && a->question == DISRUPTION_IS_RELEASED)
         status = await_lost_services(a, &listing);
-    free(ids);
     reply_fini(&listing);
+    return status;
+}
+
+static int assess(struct assessment a)
+{
+    const char *id = a.scope->id;
+    a.service = a.scope->service;
+    a.waited_ms = clock_mono_ms() - a.scope->start_ms;
+    *a.out = (struct disruption){.n_targets = 0};
+
+    int status = a.scope->host != NULL ? assess_host(&a) : assess_service(&a, &id, 1);
+    reply_fini(&a.nodes);
+    free(a.is_unreachable);
     return status;
 }
 
 int disruption_assess(struct cli *cli, const struct disruption_scope *scope, enum disruption_question question,
                       struct disruption *out)
 {
-    struct assessment a = {.cli = cli, .scope = scope, .question = question, .out = out, .service = scope->service};
-    const char *id = scope->id;
-    a.waited_ms = clock_mono_ms() - scope->start_ms;
-    *out = (struct disruption){.n_targets = 0};
-    int status = scope->host != NULL ? assess_host(&a) : assess_service(&a, &id, 1);
-    reply_fini(&a.nodes);
-    free(a.is_unreachable);
-    return status;
+    return assess((struct assessment){.cli = cli, .scope = scope, .question = question, .out = out});
+}
+
+int disruption_reassess(struct cli *cli, const struct disruption_scope *scope, const struct disruption *before,
+                        struct disruption *out)
+{
+    return assess((struct assessment){
+        .cli = cli, .scope = scope, .question = DISRUPTION_MAY_DRAIN, .before = before, .out = out});
 }
 
 void disruption_fini(struct disruption *d)
 {
+    free(d->targets);
     buf_fini(&d->released);
     buf_fini(&d->awaited);
+    buf_fini(&d->exceptions);
     buf_fini(&d->unproven);
     buf_fini(&d->emptied);
+    *d = (struct disruption){.n_targets = 0};
 }

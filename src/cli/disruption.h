@@ -7,39 +7,54 @@
 
 #include "base/buf.h"
 #include "cli/cli.h"
+#include "model/spec/spec.h"
 
 #define DISRUPTION_EXCEPTED_MAX 256
 
 /* Selects the targets: the instances to drain or to release. The strings are borrowed. */
 struct disruption_scope {
-    const char *host;                              /* an argument of HOST, or NULL for one instance */
-    const char *service, *id;                      /* of that instance */
+    const char *host;         /* an argument of HOST, or NULL for one instance */
+    const char *service, *id; /* of that instance; with a host, NULL or its only service to select */
+    bool is_self;             /* The host is this one. */
     const char *excepted[DISRUPTION_EXCEPTED_MAX]; /* services to disregard */
     size_t n_excepted;
     uint64_t start_ms; /* the clock_mono_ms at which the command began */
 };
 
-/* Each list is text for people, with commas between its items. */
+struct disruption_target {
+    char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];
+    bool is_up, has_own_drain;
+};
+
+/* Each buffer is text for people, with commas between its items. */
 struct disruption {
-    size_t n_targets;    /* including those of excepted services */
-    size_t n_undrained;  /* targets without any drain; likewise */
-    struct buf released; /* the other services that have such a target */
-    struct buf awaited;  /* the services that the question awaits, each with a reason */
-    struct buf unproven; /* the instances that count as working because of their grade alone */
-    struct buf emptied;  /* the services and check tags in which only targets are up, if any instance is */
+    struct disruption_target *targets; /* including those of excepted services */
+    size_t n_targets;
+    size_t n_undrained;    /* targets without any drain */
+    struct buf released;   /* the services that have such a target, and are not excepted */
+    struct buf awaited;    /* the services that the question awaits, each with a reason */
+    struct buf exceptions; /* the options that would skip them, each followed by a space */
+    struct buf unproven;   /* the instances that count as working because of their grade alone */
+    struct buf emptied;    /* the services and check tags in which only targets are up, if any instance is */
     bool is_matched[DISRUPTION_EXCEPTED_MAX]; /* for each excepted service, whether it has a target */
 };
 
 enum disruption_question {
-    DISRUPTION_MAY_DRAIN,    /* Awaits a working instance among the other undrained ones. */
-    DISRUPTION_MAY_RELEASE,  /* Awaits a probe after `start_ms` of each drained target that passes its checks. */
-    DISRUPTION_IS_RELEASED,  /* Awaits a working instance among the undrained targets. */
-    DISRUPTION_WHAT_IS_LEFT, /* Awaits nothing. */
+    DISRUPTION_MAY_DRAIN,   /* If a target is up, awaits a working instance among the other undrained ones. */
+    DISRUPTION_MAY_RELEASE, /* Awaits a probe after `start_ms` of each drained target that passes its checks. */
+    DISRUPTION_IS_RELEASED, /* Awaits a working instance among the undrained targets. */
 };
 
 /* Asks the servers. Returns an exit status, after printing any error. The caller frees `out` in either case. */
 int disruption_assess(struct cli *cli, const struct disruption_scope *scope, enum disruption_question question,
                       struct disruption *out);
+/* Asks DISRUPTION_MAY_DRAIN again during the drain, which has brought the grades of the targets down. They therefore
+ * count as they were `before`. If that is empty, nothing is awaited. */
+int disruption_reassess(struct cli *cli, const struct disruption_scope *scope, const struct disruption *before,
+                        struct disruption *out);
+/* Returns whether an item of a listing comes from a server's service file, and has an address of this host. It belongs
+ * to no token, so the host `scope` does not select it. */
+bool disruption_is_own_file_instance(const struct disruption_scope *scope, const struct reply *instance);
 void disruption_fini(struct disruption *d);
 
 #endif

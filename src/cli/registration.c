@@ -10,7 +10,7 @@
 #include "cli/loopback_check.h"
 #include "client/cmdline/screen.h"
 #include "client/own_address.h"
-#include "client/port_check.h"
+#include "control/health/io/port_check.h"
 #include "model/spec/spec.h"
 
 const char *registration_ttl(const char *text)

@@ -23,8 +23,8 @@ libclient_a_SOURCES = \
 	src/client/own_address.h \
 	src/client/own_server.c \
 	src/client/own_server.h \
-	src/client/port_check.c \
-	src/client/port_check.h \
+	src/client/port_request.c \
+	src/client/port_request.h \
 	src/client/reply.c \
 	src/client/reply.h \
 	src/client/server_info.c \
@@ -34,4 +34,4 @@ libclient_a_SOURCES = \
 	src/client/spec_request.c \
 	src/client/spec_request.h
 
-CLIENT_LIBS = libclient.a libnet_tls.a libconfig_io.a libconfig.a $(OPENSSL_LIBS) $(INIH_LIBS)
+CLIENT_LIBS = libclient.a libport_check.a libnet_tls.a libconfig_io.a libconfig.a $(OPENSSL_LIBS) $(INIH_LIBS)

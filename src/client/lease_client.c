@@ -3,6 +3,8 @@
  * tried, unless the server says that the others are no better off. */
 #include "client/lease_client.h"
 
+#include <sys/stat.h>
+
 #include "base/clock.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
@@ -259,8 +261,36 @@ static void choose_server(struct lease_client *c)
     client_choose_server(&c->client, has_failed_over ? c->used_index : SIZE_MAX);
 }
 
+static uint64_t token_change_ns(const struct lease_client *c)
+{
+    struct stat st;
+    if (c->options.password_file == NULL || stat(c->options.password_file, &st) != 0)
+        return 0;
+    return (uint64_t)st.st_ctim.tv_sec * 1000000000 + (uint64_t)st.st_ctim.tv_nsec;
+}
+
+/* Returns whether the token file has changed, and the server accepts it. A second connection tests that, so that a
+ * wrong file cannot cost the leases. */
+static bool has_valid_new_token(struct lease_client *c)
+{
+    struct client trial;
+    struct err e;
+    uint64_t changed_ns = token_change_ns(c);
+    if (changed_ns == c->token_changed_ns)
+        return false;
+
+    client_init(&trial, &c->options);
+    trial.server_index = c->client.server_index;
+    int rc = client_open(&trial, &e);
+    client_close(&trial);
+    if (rc != ERR_IO && rc != ERR_UNAVAILABLE)
+        c->token_changed_ns = changed_ns;
+    return rc == 0;
+}
+
 int lease_client_open(struct lease_client *c, struct err *e)
 {
+    c->token_changed_ns = token_change_ns(c);
     choose_server(c);
     LIST_FOR_EACH (struct lease, l, &c->leases, link)
         l->is_registered = false;
@@ -372,6 +402,8 @@ int lease_client_tend(struct lease_client *c, struct err *e)
         c->due_ms = 0;
     if (c->is_leaving && c->client.fd >= 0 && clock_mono_ms() >= c->due_ms)
         client_failover(&c->client);
+    if (c->client.fd >= 0 && clock_mono_ms() >= c->due_ms && has_valid_new_token(c))
+        client_close(&c->client);
     if (c->client.fd < 0 || clock_mono_ms() < c->heartbeat_ms)
         return 0;
     c->heartbeat_ms = UINT64_MAX;

@@ -18,7 +18,7 @@
 #include "base/io/backoff.h"
 #include "client/lease.h"
 #include "client/machine.h"
-#include "client/port_check.h"
+#include "client/port_request.h"
 #include "client/settings.h"
 
 #define LEASE_REPORTS_MAX     UINT8_MAX /* for one instance */
@@ -53,6 +53,7 @@ struct lease_client {
     uint64_t heartbeat_ms;     /* clock_mono_ms of the next HEARTBEAT, or UINT64_MAX until the next sync */
     uint64_t probe_ms;         /* clock_mono_ms of the next probe of a port, or UINT64_MAX */
     uint64_t patient_until_ms; /* clock_mono_ms at which to give up on an overloaded server */
+    uint64_t token_changed_ns; /* the ctime of the token file when it was last read, or 0 */
     uint64_t renew_ms; /* the interval that the shortest lease needs; UINT64_MAX at first, and the user may lower it */
     uint32_t timeout_ms;  /* the basis of options.timeout_ms; the user may lower it */
     size_t n_unanswered;  /* servers that have failed to reply since the latest prompt renewal */
@@ -77,7 +78,8 @@ int lease_client_open(struct lease_client *c, struct err *e) MUST_CHECK;
 int lease_client_sync(struct lease_client *c, struct err *e) MUST_CHECK;
 /* Sends a HEARTBEAT if one is due, by whose absence the server notices a dead host early, and leaves an unavailable
  * server when the next attempt is due. After an error, the connection is closed and that attempt is due at once.
- * Also probes the ports, and makes a renewal due if one has changed. */
+ * Also probes the ports, and makes a renewal due if one has changed. Before a renewal, it closes the connection if the
+ * token file has a new valid token. */
 int lease_client_tend(struct lease_client *c, struct err *e) MUST_CHECK;
 /* Returns the clock_mono_ms of the next heartbeat, probe, renewal or attempt. */
 uint64_t lease_client_next_ms(const struct lease_client *c);

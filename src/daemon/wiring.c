@@ -169,6 +169,8 @@ static int start_servicefile(struct server *s, void *self, const struct module_s
         .registry = s->registry,
         .host_name = s->node.name,
         .default_address = s->network->address.text,
+        .network = &s->network->current,
+        .has_state_dir = server_has_state_dir(s),
     };
     servicefile_module_start(self, &deps, settings);
     return 0;

@@ -18,7 +18,7 @@
 #include "base/log.h"
 #include "base/map.h"
 #include "base/xalloc.h"
-#include "client/port_check.h"
+#include "control/health/io/port_check.h"
 #include "control/servicefile/merge.h"
 
 #define COPIES_NAME "valid-services"
@@ -334,7 +334,8 @@ static void apply(struct directory *d, struct agent_file *file)
         rc = put(d, file, &e);
     }
     if (rc != 0)
-        report(&file->problem_hash, e.text, "the file is not applied");
+        report(&file->problem_hash, e.text,
+               rc == ERR_BLOCKED ? "the rest of the file is applied" : "the file is not applied");
     else if (file->load_error.code != 0 && file->has_content)
         report(&file->problem_hash, file->load_error.text, "the file's last valid contents remain in effect");
     else if (file->load_error.code != 0)

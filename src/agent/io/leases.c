@@ -7,7 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "agent/io/port_memory.h"
+#include "agent/io/old_port_record.h"
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/must.h"
@@ -240,18 +240,10 @@ static void on_outcome(struct lease_client *c, struct lease *lease, enum lease_o
 
 static void on_port(struct lease_client *c, struct lease *lease, enum port_event event)
 {
-    const struct leases *l = CONTAINER_OF(c, struct leases, client);
-    const struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
-    if (event == PORT_UNCHECKED) {
-        log_event(LOG_LEVEL_WARN, "port_unchecked", "service", a->service, "id", lease->id, "reason",
-                  a->port_check.note, "impact", "a closed port does not take the instance out of DNS", NULL);
-        return;
-    }
+    struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
     if (event == PORT_LEARNED)
-        port_memory_save(l->state_path, a->node.hash, a->spec, a->port_check.listener);
-    enum check_status status = a->port_check.state.status;
-    log_event(status == CHECK_PASSING ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "check", "service", a->service, "id",
-              lease->id, "check", "port", "status", check_status_name(status), "output", a->port_check.note, NULL);
+        old_port_record_sync(&a->port_check, a->node.hash, a->spec);
+    port_check_log(&a->port_check, event, a->service, lease->id);
 }
 
 /* ── requests ── */
@@ -351,12 +343,8 @@ static uint64_t hash_reports(const struct manifest_item *item)
 /* Judges a new definition by its port, unless it has a check. Every container has one. */
 static void start_port_check(const struct leases *l, struct agent_lease *a)
 {
-    char address[ADDRESS_TEXT_MAX];
-    const struct instance_spec *d = a->spec;
-    bool applies = port_check_init(&a->port_check, spec_address(d, address), d->port, !spec_may_accept_tcp(d),
-                                   spec_meta(d, PORT_CHECK_KEY));
-    a->port_check.listener = port_memory_load(l->state_path, a->node.hash, d);
-    a->lease.port = applies && d->n_checks == 0 ? &a->port_check : NULL;
+    a->lease.port = port_check_define(&a->port_check, a->spec, l->state_path) ? &a->port_check : NULL;
+    old_port_record_sync(&a->port_check, a->node.hash, a->spec);
 }
 
 /* Notes what has changed in an instance of the manifest, and returns its goal. */
@@ -422,7 +410,7 @@ static void forget_removed(struct leases *l)
             a->has_unseen_crash = a->item == NULL && manifest_crashes_contain(&l->manifest->crashes, a->node.hash);
         bool is_wanted = a->item != NULL || a->has_unseen_crash;
         if (!is_wanted && (!a->lease.may_be_on_server || is_refused)) {
-            port_memory_forget(l->state_path, a->node.hash);
+            old_port_record_remove(l->state_path, a->node.hash);
             lease_free(l, a);
         }
     }

@@ -10,7 +10,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "agent/io/leases.h"
@@ -51,11 +50,10 @@ struct uplink {
     struct leases leases;
     struct lease_client *server; /* that of `leases` */
     struct agent_facts facts;
-    struct timespec token_changed; /* the ctime of the token file when the connection was opened */
-    uint64_t poll_ms;              /* when to update the facts */
-    bool has_news;                 /* No round has run since the manifest arrived. */
-    bool is_working;               /* The last round succeeded. */
-    char reason[ERR_TEXT_MAX];     /* the last failure that was logged */
+    uint64_t poll_ms;          /* when to update the facts */
+    bool has_news;             /* No round has run since the manifest arrived. */
+    bool is_working;           /* The last round succeeded. */
+    char reason[ERR_TEXT_MAX]; /* the last failure that was logged */
 
     /* The host's report. */
     uint64_t connected_ms, report_ms;      /* when the connection was opened; when the report is due again */
@@ -110,20 +108,6 @@ static bool has_current_manifest(const struct uplink *u)
     return u->leases.manifest != NULL && u->taken.facts_version == u->facts_version;
 }
 
-static struct timespec token_change_time(const struct uplink *u)
-{
-    struct stat st;
-    if (u->server->options.password_file == NULL || stat(u->server->options.password_file, &st) != 0)
-        return (struct timespec){0};
-    return st.st_ctim;
-}
-
-static bool has_new_token(const struct uplink *u)
-{
-    struct timespec changed = token_change_time(u);
-    return changed.tv_sec != u->token_changed.tv_sec || changed.tv_nsec != u->token_changed.tv_nsec;
-}
-
 /* Logs a failure unless it continues, and schedules the next attempt. A failure counts as the same if its text differs
  * only from the first quoted name on. */
 static void note_failure(struct uplink *u, const struct err *e)
@@ -157,7 +141,6 @@ static void reconnect_at(struct uplink *u, uint64_t at_ms)
 static int open_connection(struct uplink *u, struct err *e)
 {
     lease_client_reload(u->server);
-    u->token_changed = token_change_time(u);
     facts_set_token_file(&u->facts, &u->server->options);
     bool may_run_scripts = u->facts_version > 0;
     if (may_run_scripts) /* They must be kept from a new token even if no server responds. */
@@ -264,13 +247,10 @@ static int sync_leases(struct uplink *u, bool is_renewal, struct err *e)
     int rc = lease_client_sync(u->server, e);
     if (rc != 0)
         return rc;
-    if (is_renewal)
-        note_success(u);
-    if (u->server->has_refusal && has_new_token(u)) /* The new token may have the missing right. */
-        reconnect_at(u, 0);
-    else if (is_renewal)
-        return report_host(u, e);
-    return 0;
+    if (!is_renewal)
+        return 0;
+    note_success(u);
+    return report_host(u, e);
 }
 
 /* Does what is due. Returns 0, or an error after which to back off. */

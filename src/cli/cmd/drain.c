@@ -1,10 +1,13 @@
 /* rollcall drain: removes an instance from DNS responses. With --wait, it first waits until the affected
  * services can spare it (cli/disruption.h), and afterwards until cached responses have expired. */
+#include <arpa/inet.h>
+#include <ifaddrs.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/duration.h"
+#include "base/io/backoff.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
 #include "cli/cmd/table.h"
@@ -14,20 +17,22 @@
 #include "model/spec/spec.h"
 #include "client/machine.h"
 #include "client/own_address.h"
+#include "platform/net/socket_address.h"
 
 #define MAX_WAIT_DEFAULT_MS 300000
 #define POLL_MS             500
 
-enum { KEY_OFF = 1, KEY_WAIT, KEY_MAX_WAIT, KEY_EXCEPT, KEY_FORCE, KEY_HOST, KEY_SELF, KEY_REASON };
+enum { KEY_OFF = 1, KEY_WAIT, KEY_MAX_WAIT, KEY_EXCEPT, KEY_FORCE, KEY_HOST, KEY_SELF, KEY_ONLY, KEY_REASON };
 
 const struct arg_row drain_options[] = {
     {KEY_OFF, 0, "off", NULL, "stop draining and return the instance to service"},
     {KEY_WAIT, 'w', "wait", NULL, "wait until it is safe to stop the instance; with --off, until it works"},
     {KEY_MAX_WAIT, 0, "max-wait", "DURATION", "fail if no working instance appears in this time (default: 5m)"},
-    {KEY_EXCEPT, 0, "except", "SERVICE", "do not wait for a working instance of this service; may be repeated"},
+    {KEY_EXCEPT, 0, "except", "SERVICE", "let --wait disregard this service, even its last instance; may be repeated"},
     {KEY_FORCE, 0, "force", NULL, "drain at once, and wait only until cached DNS responses have expired"},
     {KEY_HOST, 0, "host", "ADDRESS", "drain all instances on a host, including those that register later"},
     {KEY_SELF, 0, "self", NULL, "drain this host's own instances, with the token that registers them"},
+    {KEY_ONLY, 0, "only", "SERVICE", "with --self or --host, drain only the host's instances of this service"},
     {KEY_REASON, 0, "reason", "TEXT", "reason for draining the host"},
     {0, 0, NULL, NULL, NULL},
 };
@@ -37,10 +42,11 @@ struct drain_request {
     struct endpoint_operand host_buffer;
     struct instance_operand instance;
     char own_host[KEEPER_MAX + 1]; /* what --self stands for in HOST */
-    const char *reason;
+    const char *only, *reason;
     struct disruption_scope scope;
     uint64_t max_wait_ms;
     bool is_off, should_wait, is_forced, is_self, has_max_wait;
+    bool is_undo; /* With is_off, it spares the targets that were drained already. */
 };
 
 /* ── options ── */
@@ -53,6 +59,17 @@ static int add_exception(struct cli *cli, struct disruption_scope *scope, const 
     if (scope->n_excepted == DISRUPTION_EXCEPTED_MAX)
         return cli_usage(cli, "--except is given more than %d times; use --force", DISRUPTION_EXCEPTED_MAX);
     scope->excepted[scope->n_excepted++] = service;
+    return CLI_OK;
+}
+
+static int set_only(struct cli *cli, struct drain_request *request, const char *service)
+{
+    struct err e;
+    if (stored_service_name_check(service, &e) != 0)
+        return cli_usage(cli, "--only: %s", e.text);
+    if (request->only != NULL)
+        return cli_usage(cli, "--only is given twice; run one command for each service");
+    request->only = service;
     return CLI_OK;
 }
 
@@ -83,6 +100,8 @@ static int read_option(struct cli *cli, int key, const char *value, struct drain
     case KEY_SELF:
         request->is_self = true;
         break;
+    case KEY_ONLY:
+        return set_only(cli, request, value);
     case KEY_REASON:
         request->reason = value;
         break;
@@ -102,6 +121,9 @@ static int parse_options(struct cli *cli, struct args *a, struct drain_request *
         return cli_usage(cli, "--self and --host cannot be combined");
     if (request->is_self)
         request->host = "self"; /* for messages */
+    if (request->only != NULL && request->host == NULL)
+        return cli_usage(cli, "--only requires --self or --host");
+
     int status;
     if (request->host != NULL)
         status = cli_check_operands(cli, a, 0, 0);
@@ -109,15 +131,16 @@ static int parse_options(struct cli *cli, struct args *a, struct drain_request *
         status = cli_check_operands(cli, a, 1, INSTANCE_OPERANDS_MAX);
     if (status != CLI_OK)
         return status;
+
     if (request->host_buffer.port[0] != '\0')
         cli_fail(CLI_OK, "warning: --host ignores the port, and applies to every instance on %s", request->host);
     if (request->is_off && request->is_forced)
         return cli_usage(cli, "--off and --force cannot be combined");
     if (!request->should_wait && (request->has_max_wait || request->scope.n_excepted > 0))
         return cli_usage(cli, "--max-wait and --except require --wait");
-    bool drains_host = request->host != NULL && !request->is_off;
+    bool drains_host = request->host != NULL && request->only == NULL && !request->is_off;
     if (request->reason != NULL && !drains_host)
-        return cli_usage(cli, "--reason requires --host or --self, and cannot be combined with --off");
+        return cli_usage(cli, "--reason requires --host or --self, and cannot be combined with --off or --only");
     return CLI_OK;
 }
 
@@ -144,13 +167,15 @@ static int ask_own_host(struct cli *cli, char out[KEEPER_MAX + 1])
 static int find_targets(struct cli *cli, struct drain_request *request)
 {
     struct client c;
-    request->scope.service = request->instance.service;
+    request->scope.service = request->host != NULL ? request->only : request->instance.service;
     request->scope.id = request->instance.id;
     request->scope.host = request->is_self ? request->own_host : request->host;
+    request->scope.is_self = request->is_self;
     if (request->host == NULL)
         return instance_resolve_id(cli, &request->instance);
     if (!request->is_self)
         return CLI_OK;
+
     int status = cli_open(cli, &c);
     if (status != CLI_OK)
         return status;
@@ -159,6 +184,64 @@ static int find_targets(struct cli *cli, struct drain_request *request)
     bool can_list = client_may_use(&c, FEATURE_OWN_LISTING);
     client_close(&c);
     return can_list ? CLI_OK : ask_own_host(cli, request->own_host);
+}
+
+static int verify_no_files_at(struct cli *cli, const struct disruption_scope *scope, const struct sockaddr *address)
+{
+    char text[IP_ADDRESS_TEXT_MAX];
+    struct reply listing;
+    const struct ip_endpoint at = socket_address_endpoint(address);
+    cli_fetch_optional(cli, "HOST", inet_ntop(address->sa_family, at.address, text, sizeof(text)), &listing);
+
+    int status = CLI_OK;
+    for (size_t i = 0; i < listing.n && status == CLI_OK; i++)
+        if (disruption_is_own_file_instance(scope, &listing.items[i]) &&
+            reply_field_is_true(&listing.items[i], "served"))
+            status = cli_fail(CLI_REFUSED,
+                              "--self does not cover the service files that the server reads; use --host %s, or add "
+                              "--only SERVICE",
+                              text);
+    reply_fini(&listing);
+    return status;
+}
+
+/* Fails if an instance of this host would stay in DNS during --self. */
+static int verify_no_files(struct cli *cli, const struct disruption_scope *scope)
+{
+    struct ifaddrs *all;
+    if (getifaddrs(&all) != 0)
+        return CLI_OK;
+
+    int status = CLI_OK;
+    for (const struct ifaddrs *a = all; a != NULL && status == CLI_OK; a = a->ifa_next)
+        if (a->ifa_addr != NULL && (a->ifa_addr->sa_family == AF_INET || a->ifa_addr->sa_family == AF_INET6))
+            status = verify_no_files_at(cli, scope, a->ifa_addr);
+    freeifaddrs(all);
+    return status;
+}
+
+/* Starts or ends the drain of each target, and stores the largest reply in `out`. Skips those that have left. */
+static int drain_targets(struct cli *cli, const struct drain_request *request, const struct disruption *d,
+                         struct reply *out)
+{
+    *out = (struct reply){.type = REPLY_NUMBER};
+    if (d->n_targets == 0 && !(request->is_off && request->should_wait))
+        cli_fail(CLI_OK, "warning: the host has no instance of %s", request->only);
+
+    for (size_t i = 0; i < d->n_targets; i++) {
+        const char *const argv[] = {"DRAIN", request->only, d->targets[i].id, "OFF"};
+        struct reply r;
+        if (request->is_undo && d->targets[i].has_own_drain)
+            continue;
+        int status = cli_request_unchecked(cli, argv, request->is_off ? 4 : 3, &r);
+        if (status == CLI_OK && !reply_is_error(&r, "NOLEASE"))
+            status = cli_check("DRAIN", REPLY_NUMBER, &r);
+        if (status != CLI_OK)
+            return status;
+        out->number = MAX(out->number, r.number);
+        reply_fini(&r);
+    }
+    return CLI_OK;
 }
 
 static int drain_instance(struct cli *cli, struct drain_request *request, struct reply *out)
@@ -219,7 +302,7 @@ static int drain_self(struct cli *cli, const struct drain_request *request, stru
  * was drained. Otherwise it is the number of seconds until cached DNS responses have expired. */
 static void print_result(const struct cli *cli, const struct drain_request *request, long long result, bool is_safe)
 {
-    bool ends_host_drain = request->is_off && request->host != NULL;
+    bool ends_host_drain = request->is_off && request->host != NULL && request->only == NULL;
     if (cli->is_json && ends_host_drain)
         printf("{\"removed\":%s}\n", result != 0 ? "true" : "false");
     else if (cli->is_json)
@@ -233,12 +316,14 @@ static void print_result(const struct cli *cli, const struct drain_request *requ
     fflush(stdout);
 }
 
-/* Starts or ends the drain, and prints the outcome. With --wait, then sleeps until cached responses have expired. */
-static int change_drain(struct cli *cli, struct drain_request *request, bool is_safe)
+/* Starts or ends the drain, and sets *result as for print_result. Only --only needs the targets in `d`. */
+static int change_drain(struct cli *cli, struct drain_request *request, const struct disruption *d, long long *result)
 {
     struct reply r;
     int status;
-    if (request->is_self)
+    if (request->only != NULL)
+        status = drain_targets(cli, request, d, &r);
+    else if (request->is_self)
         status = drain_self(cli, request, &r);
     else if (request->host != NULL)
         status = drain_host(cli, request, &r);
@@ -246,11 +331,38 @@ static int change_drain(struct cli *cli, struct drain_request *request, bool is_
         status = drain_instance(cli, request, &r);
     if (status != CLI_OK)
         return status;
-    uint64_t safe_ms = clock_mono_ms() + (uint64_t)MAX(r.number, 0) * 1000;
-    print_result(cli, request, r.number, is_safe);
+
+    *result = MAX(r.number, 0);
     reply_fini(&r);
-    while (request->should_wait && !request->is_off && clock_mono_ms() < safe_ms)
+    return CLI_OK;
+}
+
+static void print_success(const struct cli *cli, const char *line)
+{
+    if (!cli->is_json)
+        puts(line);
+}
+
+/* Acts without regard to the services. With --force, then sleeps until cached responses have expired. */
+static int change_at_once(struct cli *cli, struct drain_request *request)
+{
+    const struct disruption nothing = {.n_targets = 0};
+    struct disruption d = nothing;
+    long long result;
+    int status = request->only != NULL ? disruption_reassess(cli, &request->scope, &nothing, &d) : CLI_OK;
+    if (status == CLI_OK)
+        status = change_drain(cli, request, &d, &result);
+    disruption_fini(&d);
+    if (status != CLI_OK)
+        return status;
+
+    uint64_t safe_ms = clock_mono_ms() + (uint64_t)result * 1000;
+    print_result(cli, request, result, true);
+    if (!request->is_forced)
+        return CLI_OK;
+    while (clock_mono_ms() < safe_ms)
         (void)poll(NULL, 0, clock_left_ms(safe_ms));
+    print_success(cli, "safe to stop");
     return CLI_OK;
 }
 
@@ -276,13 +388,24 @@ static void warn_of_unmatched(const struct disruption_scope *scope, const struct
             cli_fail(CLI_OK, "warning: --except %s matches none of the affected services", scope->excepted[i]);
 }
 
+static void announce_wait(const struct drain_request *request, struct disruption *d, const char *awaited)
+{
+    if (request->is_off)
+        cli_fail(CLI_OK, "waiting for %s", awaited);
+    else
+        cli_fail(CLI_OK, "waiting for %s; to drain anyway, add %sor --force", awaited, buf_cstr(&d->exceptions));
+}
+
+static bool is_overdue(const struct drain_request *request)
+{
+    return clock_mono_ms() - request->scope.start_ms >= request->max_wait_ms;
+}
+
 static int give_up(const struct drain_request *request, const char *awaited)
 {
     char limit[DURATION_TEXT_MAX];
     cli_fail(CLI_REFUSED, "gave up after %s of waiting for %s", duration_format(request->max_wait_ms, limit), awaited);
-    if (request->is_off)
-        return cli_fail(CLI_REFUSED, "the drain has ended all the same");
-    return cli_fail(CLI_REFUSED, "nothing was drained; to drain anyway, add --except SERVICE or --force");
+    return cli_fail(CLI_REFUSED, request->is_off ? "the drain has ended all the same" : "nothing was drained");
 }
 
 /* Polls until nothing is awaited or the time is up. Once it waits, it also outlasts a restart of the server. The caller
@@ -294,28 +417,31 @@ static int await_services(struct cli *cli, const struct drain_request *request, 
     int status = disruption_assess(cli, &request->scope, question, d);
     if (status != CLI_OK)
         return status;
+
     for (;;) {
         if (status == CLI_OK) {
             struct buf awaited = {0};
             describe_wait(question, d, &awaited);
+            if (awaited.len > 0 && strcmp(buf_cstr(&awaited), buf_cstr(&announced)) != 0)
+                announce_wait(request, d, buf_cstr(&awaited));
             if (awaited.len > 0 && announced.len == 0 && question != DISRUPTION_MAY_RELEASE)
                 warn_of_unmatched(&request->scope, d);
-            if (awaited.len > 0 && strcmp(buf_cstr(&awaited), buf_cstr(&announced)) != 0)
-                cli_fail(CLI_OK, "waiting for %s", buf_cstr(&awaited));
             buf_fini(&announced);
             announced = awaited;
         }
         if (announced.len == 0)
             break;
-        if (clock_mono_ms() - request->scope.start_ms >= request->max_wait_ms) {
+        if (is_overdue(request)) {
             if (question != DISRUPTION_MAY_RELEASE) /* The drain ends in any case. */
                 status = give_up(request, buf_cstr(&announced));
             break;
         }
+
         (void)poll(NULL, 0, POLL_MS);
         disruption_fini(d);
         status = disruption_assess(cli, &request->scope, question, d);
     }
+
     buf_fini(&announced);
     if (status == CLI_OK && d->unproven.len > 0)
         cli_fail(CLI_OK, "relying on the grade of %s (no check, a TTL check, rare probes, or release 2.0)",
@@ -323,47 +449,98 @@ static int await_services(struct cli *cli, const struct drain_request *request, 
     return status;
 }
 
-static void print_success(const struct cli *cli, const char *line)
+/* Polls during the drain until `safe_ms`, or until a service needs its targets again. Another host may have drained at
+ * the same moment. The caller frees `after`, which receives the last assessment. */
+static int watch_drain(struct cli *cli, const struct drain_request *request, const struct disruption *before,
+                       uint64_t safe_ms, struct disruption *after)
 {
-    if (!cli->is_json)
-        puts(line);
+    for (;;) {
+        bool is_last = clock_mono_ms() >= safe_ms;
+        int status = disruption_reassess(cli, &request->scope, before, after);
+        if (status != CLI_OK && is_last)
+            return cli_fail(status, "drained, but cannot tell whether other instances still work");
+        if (status == CLI_OK && (is_last || after->awaited.len > 0))
+            return CLI_OK;
+
+        disruption_fini(after);
+        (void)poll(NULL, 0, MIN(POLL_MS, clock_left_ms(safe_ms)));
+    }
 }
 
-/* Another host may have drained at the same moment, so the last line rests on a new assessment. */
-static int report_remainder(struct cli *cli, const struct drain_request *request)
+/* Ends the drain that this command has made. A drain of the host is its own, or no target would have been up. */
+static int undo_drain(struct cli *cli, const struct drain_request *request, const struct disruption *before,
+                      const char *awaited)
 {
-    struct disruption d;
-    int status = disruption_assess(cli, &request->scope, DISRUPTION_WHAT_IS_LEFT, &d);
+    struct drain_request undo = *request;
+    long long ignored;
+    undo.is_off = undo.is_undo = true;
+    undo.reason = NULL;
+    int status = change_drain(cli, &undo, before, &ignored);
     if (status != CLI_OK)
-        cli_fail(status, "drained, but cannot tell whether other instances still work");
-    else if (d.emptied.len > 0)
+        return cli_fail(status, "cannot undo the drain, which has left no working instance of %s", awaited);
+
+    cli_fail(CLI_OK, "undid the drain, which left no working instance of %s", awaited);
+    return is_overdue(request) ? give_up(request, "another working instance") : CLI_OK;
+}
+
+/* Drains the targets of `before`, and waits until cached responses have expired. Sets *is_done unless it has had to
+ * undo the drain. */
+static int try_drain(struct cli *cli, struct drain_request *request, const struct disruption *before, bool *is_done)
+{
+    struct disruption after;
+    long long safe_s;
+    int status = change_drain(cli, request, before, &safe_s);
+    if (status != CLI_OK)
+        return status;
+    if (!cli->is_json) /* A later attempt would add a second object. */
+        print_result(cli, request, safe_s, before->emptied.len == 0);
+
+    status = watch_drain(cli, request, before, clock_mono_ms() + (uint64_t)safe_s * 1000, &after);
+    *is_done = status == CLI_OK && after.awaited.len == 0;
+    if (status == CLI_OK && !*is_done)
+        status = undo_drain(cli, request, before, buf_cstr(&after.awaited));
+
+    if (*is_done && cli->is_json)
+        print_result(cli, request, safe_s, true);
+    if (*is_done && after.emptied.len > 0)
         fprintf(cli->is_json ? stderr : stdout, "drained; now empty or without a working instance: %s\n",
-                buf_cstr(&d.emptied));
-    else
+                buf_cstr(&after.emptied));
+    else if (*is_done)
         print_success(cli, "safe to stop");
-    disruption_fini(&d);
+    disruption_fini(&after);
     return status;
 }
 
 static int drain_when_spared(struct cli *cli, struct drain_request *request)
 {
-    struct disruption d;
-    int status = await_services(cli, request, DISRUPTION_MAY_DRAIN, &d);
-    if (status == CLI_OK)
-        status = change_drain(cli, request, d.emptied.len == 0);
-    disruption_fini(&d);
-    return status == CLI_OK ? report_remainder(cli, request) : status;
+    struct backoff jitter = backoff_new();
+    bool is_done = false;
+    int status = request->is_self && request->only == NULL ? verify_no_files(cli, &request->scope) : CLI_OK;
+
+    while (status == CLI_OK && !is_done) {
+        struct disruption d;
+        /* Hosts that start together would otherwise empty a name for a moment, and collide again. */
+        (void)poll(NULL, 0, (int)rng_below(&jitter.rng, POLL_MS));
+        status = await_services(cli, request, DISRUPTION_MAY_DRAIN, &d);
+        if (status == CLI_OK)
+            status = try_drain(cli, request, &d, &is_done);
+        disruption_fini(&d);
+    }
+    return status;
 }
 
 static int release_and_await(struct cli *cli, struct drain_request *request)
 {
     struct disruption d;
+    long long result;
     int status = await_services(cli, request, DISRUPTION_MAY_RELEASE, &d);
-    disruption_fini(&d);
     if (status == CLI_OK)
-        status = change_drain(cli, request, true);
+        status = change_drain(cli, request, &d, &result);
+    disruption_fini(&d);
     if (status != CLI_OK)
         return status;
+    print_result(cli, request, result, true);
+
     status = await_services(cli, request, DISRUPTION_IS_RELEASED, &d);
     if (status == CLI_OK && !cli->is_json && d.released.len > 0)
         printf("back in service: %s\n", buf_cstr(&d.released));
@@ -379,16 +556,13 @@ int cli_cmd_drain(struct cli *cli, struct args *a)
     int status = parse_options(cli, a, &request);
     if (status == CLI_OK && request.host == NULL)
         status = instance_find(cli, a->operands, a->n_operands, &request.instance);
+    bool is_guarded = request.should_wait && !request.is_forced;
+    if (status == CLI_OK && (is_guarded || request.only != NULL))
+        status = find_targets(cli, &request);
     if (status != CLI_OK)
         return status;
-    if (!request.should_wait || request.is_forced) {
-        status = change_drain(cli, &request, true);
-        if (status == CLI_OK && request.is_forced)
-            print_success(cli, "safe to stop");
-        return status;
-    }
-    status = find_targets(cli, &request);
-    if (status != CLI_OK)
-        return status;
+
+    if (!is_guarded)
+        return change_at_once(cli, &request);
     return request.is_off ? release_and_await(cli, &request) : drain_when_spared(cli, &request);
 }

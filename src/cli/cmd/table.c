@@ -105,10 +105,9 @@ const struct cli_command cli_commands[] = {
         .name = "drain",
         .usage = "[--off] [--wait] [OPTIONS] SERVICE ID | --host ADDRESS | --self",
         .summary = "remove an instance or host from DNS responses but keep it registered",
-        .details =
-            "Prints the number of seconds until all cached responses that contain the instance have expired.\n"
-            "With --wait, it drains only once another instance of each service works, unless there is no other.\n"
-            "It exits with 1 if that takes too long, so chain the next step with &&.\n" INSTANCE_DETAILS,
+        .details = "Prints the number of seconds until all cached responses that contain the instance have expired.\n"
+                   "--wait never takes a service's last working instance, unless you add --except or --force.\n"
+                   "It exits with 1 if no other works in time, so chain the next step with &&.\n" INSTANCE_DETAILS,
         .example = "--wait web 10.0.0.5:8080",
         .options = drain_options,
         .run = cli_cmd_drain,

@@ -181,12 +181,17 @@ static int revoke_stored(struct cli *cli, const struct token_args *args)
         return status;
     const struct name_facts facts = facts_about(args->name, &reply);
     bool is_only_configured = facts.is_configured && facts.stored == NULL;
+    bool is_valid = facts.stored != NULL && !reply_field_is_true(facts.stored, "revoked");
     reply_fini(&reply);
     if (is_only_configured)
         return fail_configured(args->name);
+
     status = confirm_last_admin(args, &facts);
+    if (status == CLI_OK && is_valid)
+        status = token_confirm_revocation(cli, args);
     if (status != CLI_OK)
         return status;
+
     cli->retries = true;
     status = cli_request(cli, (const char *const[]){"TOKEN", "REVOKE", args->name}, 3, REPLY_TEXT, &reply);
     if (status != CLI_OK)

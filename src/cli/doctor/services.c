@@ -31,6 +31,13 @@ static void report_failure(struct doctor *d, const char *name, const char *probl
     reply_fini(&explanation);
 }
 
+/* `states` maps each state that an instance of a service has to their number. */
+static bool is_all_drained(const struct reply *states)
+{
+    size_t n_drained = (reply_field(states, "draining") != NULL) + (reply_field(states, "maintenance") != NULL);
+    return n_drained > 0 && n_drained == states->n / 2;
+}
+
 /* Warns of the first few services in which nothing works, and of any failure in the one that the user has named. */
 static void check_health(struct doctor *d, const struct reply *services, const char *requested)
 {
@@ -43,6 +50,8 @@ static void check_health(struct doctor *d, const struct reply *services, const c
         if (reply_field(&services->items[i], "withheld") != NULL)
             doctor_report(d, DOCTOR_ERROR, "%s has crashed the server, and its names get SERVFAIL; see rollcall alerts",
                           name);
+        if (is_all_drained(states))
+            doctor_report(d, DOCTOR_WARNING, "all instances of %s are drained; see rollcall explain %s", name, name);
         if (reply_field(states, "critical") == NULL)
             continue;
         if (reply_field(states, "passing") != NULL || reply_field(states, "warning") != NULL) {

@@ -1,6 +1,7 @@
 /* Lists what a revoked or replaced token leaves behind, and undoes it with ordinary requests. */
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/array.h"
 #include "cli/token/token.h"
@@ -207,7 +208,22 @@ int token_list_grants(struct cli *cli, const struct token_args *args, bool was_a
     return status;
 }
 
-/* ── a new secret ── */
+/* ── the end of a secret ── */
+
+/* Names the instances in the reply to TOKEN LEASES. Returns whether there are any. */
+static bool list_leases(const struct reply *leases)
+{
+    if (leases->n == 0)
+        return false;
+
+    cli_fail(CLI_OK,
+             "these instances leave DNS when their leases end, unless a client renews them with a valid token:");
+    for (size_t i = 0; i < leases->n; i++)
+        print_item(&leases->items[i]);
+    if (leases->n == TOKEN_REMAINS_MAX)
+        fputs("  and possibly more\n", stderr);
+    return true;
+}
 
 static int confirm_leases(struct cli *cli, const struct token_args *args)
 {
@@ -217,16 +233,24 @@ static int confirm_leases(struct cli *cli, const struct token_args *args)
         return status;
     if (reply_is_unavailable(&leases)) {
         status = cli_fail(CLI_REFUSED, "token create failed: %s", leases.text);
-    } else if (leases.n > 0) { /* The replacement reports any other error. */
-        cli_fail(CLI_OK,
-                 "these instances leave DNS when their leases end, unless a client renews them with a valid token:");
-        for (size_t i = 0; i < leases.n; i++)
-            print_item(&leases.items[i]);
-        if (leases.n == TOKEN_REMAINS_MAX)
-            fputs("  and possibly more\n", stderr);
+    } else if (list_leases(&leases)) { /* The replacement reports any other error. */
         cli_fail(CLI_OK, "to rotate a token without a gap, create one with a new name, and revoke the old one later");
         status = token_confirm(args);
     }
+    reply_fini(&leases);
+    return status;
+}
+
+int token_confirm_revocation(struct cli *cli, const struct token_args *args)
+{
+    struct reply leases;
+    int status = cli_request_unchecked(cli, (const char *const[]){"TOKEN", "LEASES", args->name}, 3, &leases);
+    if (status != CLI_OK)
+        return status;
+
+    /* Ansible gives a command its terminal as the input, but does not show a question. */
+    if (list_leases(&leases) && isatty(STDIN_FILENO) && isatty(STDERR_FILENO))
+        status = token_confirm(args);
     reply_fini(&leases);
     return status;
 }

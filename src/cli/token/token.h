@@ -22,6 +22,8 @@ int token_list_grants(struct cli *cli, const struct token_args *args, bool was_a
 /* Lists what a new secret for the token would leave behind. If leases depend on the current one, names them too, and
  * asks like token_confirm. */
 int token_confirm_replacement(struct cli *cli, const struct token_args *args);
+/* Names the leases that depend on the token. If there are any, asks like token_confirm, but only at a terminal. */
+int token_confirm_revocation(struct cli *cli, const struct token_args *args);
 bool token_is_valid_admin(const struct reply *token); /* `token` is an item of TOKEN LIST. */
 /* Asks on stderr whether to continue, and reads the answer from stdin. Returns CLI_OK for a yes, or with --yes. */
 int token_confirm(const struct token_args *args);

@@ -157,7 +157,7 @@ void end_loss_if_replaced(struct alert_tracker *tracker, const struct occasion *
 
 /* Chooses the kind of event for a removal. An expiry is a failure outside a drain or maintenance. A crash is one during
  * a drain too, because the agent drains a container that is being killed. In maintenance, it is one if the instance has
- * started during it: that is a broken release, and its alert keeps `drain --wait` from moving on to the next host. */
+ * started during it: that is a broken release, and its alert makes `drain --off --wait` fail. */
 static enum alert_kind kind_of_removal(const struct registry_change *x)
 {
     bool was_in_maintenance = x->old_state == STATE_MAINTENANCE;

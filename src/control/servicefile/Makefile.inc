@@ -28,5 +28,7 @@ noinst_LIBRARIES += libservicefile_io.a
 libservicefile_io_a_SOURCES = \
 	src/control/servicefile/io/metrics.c \
 	src/control/servicefile/io/module.c \
-	src/control/servicefile/io/module.h
+	src/control/servicefile/io/module.h \
+	src/control/servicefile/io/own_ports.c \
+	src/control/servicefile/io/own_ports.h
 endif

@@ -457,3 +457,10 @@ void static_set_finish(struct static_set *p)
     drop_plan(p);
     free_deleted_files(p);
 }
+
+void static_set_repeat(const struct static_set *p, const struct static_sink *sink)
+{
+    struct err ignored;
+    for (size_t i = 0; i < p->n_rows; i++)
+        (void)sink->add(sink->arg, &p->rows[i].item, p->rows[i].file->name, &ignored);
+}

@@ -61,6 +61,8 @@ void static_set_plan(struct static_set *p, const struct static_sink *sink);
 bool static_set_step(struct static_set *p, const struct static_sink *sink);
 /* After the last step, records which instances have been applied, and frees the plan. */
 void static_set_finish(struct static_set *p);
+/* Passes each applied instance to sink->add again, and ignores errors. */
+void static_set_repeat(const struct static_set *p, const struct static_sink *sink);
 void static_set_counts(const struct static_set *p, struct static_counts *out);
 /* Returns the name of the first bad file, or NULL. Sets *line to that of its error, or to 0 if it has none. */
 const char *static_set_first_bad(const struct static_set *p, unsigned *line);

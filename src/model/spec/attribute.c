@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/must.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
@@ -184,6 +185,19 @@ bool spec_is_unready(const struct instance_spec *d)
 bool spec_has_check_of_port(const struct instance_spec *d)
 {
     return d->n_checks > 0 && check_is_of_port(d->more->checks[0].text);
+}
+
+static void set_only_check(struct spec_input *in, const void *check)
+{
+    in->checks = check;
+    in->n_checks = in->checks[0] != NULL;
+}
+
+struct instance_spec *spec_with_port_check(const struct instance_spec *d, const char *check)
+{
+    struct instance_spec *out;
+    must(spec_edit(d, set_only_check, &check, &out, NULL) == 0);
+    return out;
 }
 
 bool spec_is_container(const struct instance_spec *d)

@@ -156,6 +156,8 @@ const char *attribute_source_origin(const char *source);
 #define CHECK_UNREADY "agent:unready"
 bool spec_is_unready(const struct instance_spec *d);
 bool spec_has_check_of_port(const struct instance_spec *d);
+/* Returns a new spec whose only check is this form of CHECK_OF_PORT, or that has none if `check` is NULL. */
+struct instance_spec *spec_with_port_check(const struct instance_spec *d, const char *check);
 
 /* See INTERNAL_ATTRIBUTES. */
 bool spec_has_keeper(const struct instance_spec *d);

@@ -96,9 +96,10 @@ def test_saved_copies_are_private_and_a_problem_with_them_does_no_harm(server, s
 def test_the_first_of_two_files_defines_an_instance(server, start_agent, files):
     s = server()
     put(files, "a.json", {**WEB, "id": "x"})
-    put(files, "b.json", {**WEB, "id": "x", "address": "127.0.0.3"})
+    put(files, "b.json", [{**WEB, "id": "x", "address": "127.0.0.3"}, {**WEB, "name": "api"}])
     agent = start_agent(s)
     agent.wait_log("is already defined by file a.json")
+    wait_states(s, "api", "passing")
     wait_served(s, "web", "127.0.0.2")
     (files / "a.json").unlink()
     wait_served(s, "web", "127.0.0.3")

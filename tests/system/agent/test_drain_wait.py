@@ -1,119 +1,26 @@
 """`rollcall drain --wait` does not take a service down, and does not wait without a reason."""
 
-import contextlib
-import http.client
 import json
-import os
 import re
 import signal
-import subprocess
-import threading
-from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
+import sys
 
 import pytest
 
 import hosts
-from agent_process import server_list
-from agent_site import AgentSite, put, wait_served, wait_states
+from agent_site import put, served, wait_states
 from cli_process import CliProcess
 from listing import instance, listed
+from ports import free_port
 from scripted_target import ScriptedTarget
-from source_tree import source_path
-from waiting import TIMEOUT_S, stays, wait_until
+from waiting import stays, wait_until
+from web_site import CHECKS, PORT, WebSite
 
 SERVER, A, B = (f"{hosts.NETWORK}{n}" for n in (1, 2, 3))
 ONE, TWO, THREE = (f"127.0.0.{n}" for n in (2, 3, 4))
-PORT = 8080
 REFUSED, USAGE = 1, 2
 NO_WAIT = ("--wait", "--max-wait", 0)  # The command fails if it would wait.
 EMPTY = "drained; now empty or without a working instance: "
-PROGRAM = """
-import http.server, socket, socketserver, sys, time
-class Handler(http.server.BaseHTTPRequestHandler):
-    def do_GET(self):
-        self.send_response(200)
-        self.end_headers()
-    def log_message(self, *_):
-        pass
-time.sleep(float(sys.argv[1]))
-socketserver.ThreadingTCPServer.allow_reuse_address = True
-socketserver.ThreadingTCPServer(("", int(sys.argv[2])), Handler).serve_forever()
-"""
-# Takes the place of ssh: Ansible starts each module with this interpreter.
-INTERPRETER = """#!/bin/sh
-export PATH={bin}:$PATH ROLLCALL_SERVER={server} REQUEST={request}
-exec nsenter --net={namespace} python3 "$@"
-"""
-# The test restarts the program, and then removes the file.
-SYSTEMCTL = """#!/bin/sh
-[ "$1" != show ] || printf 'LoadState=loaded\\nActiveState=active\\n'
-[ "$1" != restart ] || touch "$REQUEST"
-while [ -e "$REQUEST" ]; do sleep 0.05; done
-"""
-
-
-def responds(address):
-    with contextlib.closing(http.client.HTTPConnection(address, PORT, timeout=TIMEOUT_S)) as connection, \
-            contextlib.suppress(ConnectionRefusedError):
-        connection.request("GET", "/")
-        return connection.getresponse().status == 200
-    return False
-
-
-class WebSite(AgentSite):
-    """Hosts A and B run `web` and an agent. In a cluster, each of them uses a node of its own."""
-
-    def __init__(self, network, servers, start_agent, directory, checks):
-        super().__init__(network, start_agent, directory)
-        self.servers, self.programs, self.agents = servers, {}, {}
-        self.server_of = {A: servers[0], B: servers[-1]}
-        for host in A, B:
-            self.restart(host, 0)
-            definition = {"name": "web", "port": PORT, "checks": checks}
-            self.agents[host] = self.agent(host, definition, servers=[self.server_of[host]])
-        for s in servers:
-            wait_served(s, "web", A, B)
-        wait_until(lambda: responds(A) and responds(B) and all(i["checks"] for i in listed(servers[0], "web")))
-
-    def stop(self, host):
-        if program := self.programs.pop(host, None):
-            program.kill()
-            program.wait()
-
-    def restart(self, host, start_s):
-        """Returns at once, like `systemctl restart`. The program opens its port after `start_s`."""
-        self.stop(host)
-        with self.hosts[host]:
-            self.programs[host] = subprocess.Popen(["python3", "-c", PROGRAM, str(start_s), str(PORT)],
-                                                   stderr=subprocess.DEVNULL)
-        self.callback(self.stop, host)
-
-    def drain(self, host, *words, check=True):
-        with self.hosts[host]:
-            return self.server_of[host].cli("drain", "--self", *words, check=check)
-
-    def request(self, verdict):
-        """`verdict` is any for a program that tries each address, or all for one that may pick any of them."""
-        addresses = self.servers[0].query_records("web.service.local", "A")
-        return bool(addresses) and verdict(map(responds, addresses))
-
-    @contextlib.contextmanager
-    def without_failed_requests(self, verdict=all):
-        done, results = threading.Event(), []
-
-        def send():
-            while not done.wait(0.05):
-                results.append(self.request(verdict))
-
-        with ThreadPoolExecutor() as pool:
-            traffic = pool.submit(send)
-            try:
-                yield
-            finally:
-                done.set()
-            traffic.result()
-        assert results and all(results), f"{results.count(False)} of {len(results)} requests have failed"
 
 
 @pytest.fixture(params=["standalone", "cluster", "no check"])
@@ -125,8 +32,8 @@ def site(request, start_network, server, cluster, start_agent, tmp_path):
         servers = [c.add(f"n{n}", registry=f"{SERVER}:{7400 + n}") for n in range(2)]
     else:
         servers = [server(registry=f"{SERVER}:7400", options=options)]
-    checks = [] if request.param == "no check" else [f"http://localhost:{PORT}/"]
-    with WebSite(network, servers, start_agent, tmp_path, checks) as site:
+    with WebSite(network, servers, start_agent, tmp_path) as site:
+        site.start_web([A, B], checks=[] if request.param == "no check" else CHECKS)
         yield site
 
 
@@ -150,45 +57,14 @@ def test_a_rolling_restart_loses_no_request_and_a_broken_release_stops(site, sta
 
 
 @pytest.mark.extended
-def test_a_planned_shutdown_never_waits(site):
-    for host, last_line in (A, "safe to stop"), (B, EMPTY + "web"):
-        done = site.drain(host, *NO_WAIT)
-        assert (done.stdout.splitlines()[-1], done.stderr) == (last_line, "")
-        site.stop(host)
-        site.agents[host].stop(signal.SIGINT)
-
-
-@pytest.mark.interop
-@pytest.mark.parametrize("site", ["standalone"], indirect=True)
-def test_the_play_of_the_guide(site, tmp_path):
-    def write_program(name, text):
-        (tmp_path / name).write_text(text)
-        (tmp_path / name).chmod(0o755)
-
-    def has_ended():
-        for host in A, B:
-            if (tmp_path / f"restart-{host}").exists():
-                site.restart(host, 8)
-                restarted.append(host)
-                (tmp_path / f"restart-{host}").unlink()
-        return play.poll() is not None
-
-    guide = Path(source_path("docs/application-hosts.md")).read_text(encoding="utf-8")
-    (tmp_path / "play.yml").write_text(re.search(r"```yaml\n(- name: Restart.*?)```", guide, re.S)[1])
-    (tmp_path / "inventory").write_text("[web]\n" + "".join(
-        f"{host} ansible_python_interpreter={tmp_path}/python-{host} ansible_become=false\n" for host in (A, B)))
-    write_program("systemctl", SYSTEMCTL)
-    for host in A, B:
-        write_program(f"python-{host}", INTERPRETER.format(
-            bin=f"{tmp_path}:{os.path.dirname(os.environ['ROLLCALL'])}", server=server_list(site.servers),
-            request=tmp_path / f"restart-{host}", namespace=f"/proc/{os.getpid()}/fd/{site.hosts[host].fd}"))
-    ansible = Path(os.environ["ROLLCALL_TEST_PEERS"], "applications/bin/ansible-playbook")
-    restarted = []
-    with site.without_failed_requests(), subprocess.Popen(
-            [ansible, "-c", "local", "-i", "inventory", "play.yml"], cwd=tmp_path, stdin=subprocess.DEVNULL,
-            env={**os.environ, "ANSIBLE_HOME": str(tmp_path), "LC_ALL": "C.UTF-8"}) as play:
-        wait_until(has_ended)
-    assert play.returncode == 0 and restarted == [A, B]
+def test_a_planned_shutdown_needs_force_for_the_last_host(site):
+    assert site.drain(A, *NO_WAIT).stdout.splitlines()[-1] == "safe to stop"
+    site.stop(A)
+    site.agents[A].stop(signal.SIGINT)
+    done = site.drain(B, *NO_WAIT, check=False)
+    assert done.returncode == REFUSED and done.stdout == "" and site.request(all)
+    assert re.fullmatch("rollcall: waiting .* of web .*, add --except web or --force", done.stderr.splitlines()[0])
+    assert site.drain(B, "--force").stdout.splitlines()[-1] == "safe to stop"
 
 
 def register(s, service, address, *options):
@@ -232,7 +108,7 @@ def test_it_does_not_wait_if_that_would_protect_nothing(server):
     s.call("REPORT", "web", one, "PASSING")
     assert waits(s, "web", one)
     s.call("DRAIN", "web", two)
-    assert not waits(s, "web", one)
+    assert waits(s, "web", one) and not waits(s, "web", two)
 
 
 def test_force_except_and_a_plain_drain_skip_the_wait(server):
@@ -251,17 +127,34 @@ def test_force_except_and_a_plain_drain_skip_the_wait(server):
         assert s.cli("drain", "--host", ONE, *words.split(), check=False).returncode == USAGE
 
 
-@pytest.mark.parametrize("loss", ["crashed", "expired"])
-def test_a_lost_instance_counts_while_it_has_its_alert(server, loss):
+@pytest.mark.parametrize("loss", ["crashed", "expired", "stopped"])
+def test_it_waits_however_the_other_instance_has_left(server, loss):
     s = server()
     one = register(s, "web", ONE)
     s.call("REGISTER", "web", TWO, 80, "ID", "two", "TTL", "1s" if loss == "expired" else "1h")
-    if loss == "crashed":
-        s.call("DEREGISTER", "web", "two", "CRASHED")
+    if loss != "expired":
+        s.call("DEREGISTER", "web", "two", *["CRASHED"] * (loss == "crashed"))
     wait_states(s, "web", "passing")
-    assert f"two: {loss}" in s.cli("drain", "web", one, *NO_WAIT, check=False).stderr
-    s.call("ALERTS", "DISMISS", "web")
-    assert not waits(s, "web", one)
+    s.cli("alerts", "dismiss", "web", check=False)
+    assert waits(s, "web", one)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("lifetime_s", [0, 1])
+def test_a_crash_loop_is_not_back_in_service(server, lifetime_s):
+    s = server()
+    port = free_port()
+    program = f"import socket, time; s = socket.create_server(('', {port})); time.sleep({lifetime_s}); exit(1)"
+    register(s, "exporter", "127.0.0.1")
+    s.cli("drain", "--host", "127.0.0.1")
+    for n in range(8):
+        with CliProcess(s, "run", "--service", "web", "-a", "127.0.0.1", "-p", port, "--", sys.executable, "-c",
+                        program) as run:
+            if n == 3:
+                release = CliProcess(s, "drain", "--host", "127.0.0.1", "--off", "--wait")
+            assert run.end() != 0
+    with release:
+        assert release.process.poll() is None and "a working instance of web" in release.stderr()
 
 
 @pytest.mark.parametrize("host", [["--host", "127.0.0.1"], ["--self"]], ids=["--host", "--self"])
@@ -280,17 +173,65 @@ def test_a_release_that_crashes_at_its_start_stops_at_the_first_host(server, hos
     assert waits(s, "--host", TWO)
 
 
-def test_the_last_line_names_what_is_empty_also_if_two_hosts_drain_at_once(server):
+def test_a_tag_that_becomes_empty_is_only_named(server):
     s = server()
-    register(s, "web", ONE), register(s, "web", TWO)
-    register(s, "api", ONE), register(s, "api", THREE)
     register_reported(s, "db", ONE, "PASSING", "ttl 1h tag=primary")
     register_reported(s, "db", THREE, "CRITICAL", "ttl 1h tag=primary")
-    with CliProcess(s, "drain", "--wait", "--host", ONE) as drain:
-        drain.wait_line("draining")
-        s.call("HOST", TWO, "DRAIN")
-        assert drain.end() == 0 and drain.lines()[-1] == EMPTY + "web, primary.db"
-        assert "safe to stop" not in drain.stdout()
+    done = s.cli("drain", *NO_WAIT, "--host", ONE)
+    assert done.stdout.splitlines()[-1] == EMPTY + "primary.db" and "safe to stop" not in done.stdout
+
+
+@pytest.mark.parametrize("only", [(), ("--only", "web")], ids=["host", "only"])
+def test_it_undoes_only_its_own_drain_if_another_host_drains_too(server, only):
+    s = server()
+    register(s, "web", ONE), register(s, "web", TWO)
+    s.call("REGISTER", "web", ONE, 81, "ID", "old", "TTL", 0)
+    s.call("DRAIN", "web", "old")
+    with CliProcess(s, "drain", "--wait", "--host", ONE, *only, "--json") as drain:
+        wait_until(lambda: served(s, "web") == [TWO])
+        s.call("HOST", TWO, "DRAIN", "kernel")
+        drain.wait_error("waiting for another working instance of web")
+        assert served(s, "web") == [ONE] and instance(s, "web", "old")["state"] == "draining"
+        assert "kernel" in s.cli("ls", "--overrides").stdout
+        s.call("HOST", TWO, "OFF")
+        assert drain.end() == 0 and json.loads(drain.stdout()) == {"safe_s": 5} and served(s, "web") == [TWO]
+
+
+def test_a_drain_that_existed_keeps_its_reason(server):
+    s = server()
+    register(s, "web", ONE)
+    s.call("HOST", ONE, "DRAIN", "disk")
+    assert s.cli("drain", *NO_WAIT, "--host", ONE).stdout.splitlines()[-1] == EMPTY + "web"
+    assert "disk" in s.cli("ls", "--overrides").stdout
+
+
+def test_only_drains_the_instances_of_one_service(server):
+    s = server()
+    only = "drain", "--host", ONE, "--only", "web"
+    assert "no instance of web" in s.cli(*only, *NO_WAIT).stderr
+    assert "an instance to register" in s.cli(*only, "--off", *NO_WAIT, check=False).stderr
+
+    register(s, "redis", ONE), register(s, "web", ONE), register(s, "web", TWO)
+    s.call("REGISTER", "web", ONE, 81, "ID", "second", "TTL", 0)
+    assert s.cli(*only, *NO_WAIT).stdout.splitlines()[-1] == "safe to stop"
+    assert served(s, "web") == [TWO] and served(s, "redis") == [ONE]
+    assert s.cli(*only, "--off", *NO_WAIT).stdout.splitlines()[-1] == "back in service: web"
+    assert [i["state"] for i in listed(s, "web")] == ["passing"] * 3
+
+    s.cli(*only)
+    assert served(s, "web") == [TWO]
+    for words in "web a --only web", "--self --only a --only b", "--self --only a,b", "--self --only a --reason x":
+        assert s.cli("drain", *words.split(), check=False).returncode == USAGE
+
+
+def test_self_does_not_overlook_the_files_of_the_server(server, tmp_path):
+    put(tmp_path / "services.d", "web.json", [{"name": "web", "address": a, "port": 80}
+                                              for a in ("127.0.0.1", "192.0.2.1")])
+    s = server(options={"registry.services_dir": tmp_path / "services.d"})
+    done = s.cli("drain", "--self", "--wait", check=False)
+    assert done.returncode == REFUSED and "use --host 127.0.0.1" in done.stderr
+    s.cli("drain", "--self", "--only", "web", "--wait")
+    assert served(s, "web") == ["192.0.2.1"]
 
 
 def test_off_waits_for_each_service_among_the_released_instances(server):

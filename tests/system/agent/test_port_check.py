@@ -1,15 +1,16 @@
-"""The agent, `run` and `register --keep` judge an instance without a check by its port."""
+"""The agent, `run`, `register --keep` and a server with service files judge an instance without a check by its port."""
 
 import re
 import select
 import signal
 import socket
+import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from agent_site import catch_up, port_of, put, served, wait_served, wait_states
+from agent_site import port_of, put, served, wait_served, wait_states
 from cli_process import CliProcess
 from listing import alerts, listed, pairs
 from ports import free_port
@@ -94,26 +95,66 @@ def test_a_daemon_that_fails_to_start_after_a_reboot_is_not_served(server, start
         wait_served(s, "web", A, B)
 
 
-@pytest.mark.parametrize("change", ["edited", "removed"])
-def test_a_port_is_forgotten_with_its_definition(server, start_agent, files, state, change):
+@pytest.mark.parametrize("reader", ["agent", "server"])
+def test_a_port_is_remembered_by_its_address_and_number_alone(server, start_agent, files, state, tmp_path, reader):
+    def define(*states, **changes):
+        put(files, "web.json", {**web, **changes})
+        wait_until(lambda: [(i["state"], i["tags"]) for i in listed(s, "web")] == [(*states, changes["tags"])])
+
+    with daemon(A) as sock:
+        web = service(A, port_of(sock))
+        put(files, "web.json", web)
+        s = server(options={"registry.services_dir": files, "server.state_dir": tmp_path} if reader == "server" else {})
+        agent = start_agent(s, env=state) if reader == "agent" else None
+        wait_checked(s)
+    wait_states(s, "web", "critical")
+    n_passing = s.log().count("passing")
+    define("critical", tags=["v2"])
+    define("critical", tags=["v3"], id="renamed")
+
+    (files / "web.json").unlink()
+    wait_states(s, "web")
+    if agent:
+        agent.stop(signal.SIGINT)
+        agent.start()
+    else:
+        s.restart()
+    define("critical", tags=["v4"])
+    assert s.log().count("passing") <= n_passing
+
+    define("passing", tags=["redirected"], meta={OPT_OUT: "no"})
+    define("passing", tags=["moved"], port=free_port())
+
+
+def test_the_records_of_2_1_are_read_and_kept_current(server, start_agent, files, state):
+    def restart_with_only_those():
+        agent.stop(signal.SIGINT)
+        for path in Path(state["STATE_DIRECTORY"], "open-ports").glob("*.tcp"):
+            path.unlink()
+        agent.start()
+        wait_states(s, "web", "critical")
+
     s = server()
     with daemon(A) as sock:
         web = service(A, port_of(sock))
         put(files, "web.json", web)
         agent = start_agent(s, env=state)
         wait_checked(s)
-    wait_states(s, "web", "critical")
-    if change == "edited":
-        put(files, "web.json", {**web, "tags": ["translated"]})
-        wait_states(s, "web", "passing")
-    else:
-        (files / "web.json").unlink()
-        wait_states(s, "web")
-        catch_up(s, files, "later")
-    put(files, "web.json", web)
-    agent.stop(signal.SIGINT)
-    agent.start().wait_log("event=port_unchecked service=web")
-    assert served(s, "web") == [A]
+    restart_with_only_those()
+    put(files, "web.json", {**web, "tags": ["v2"]})
+    wait_until(lambda: [i["tags"] for i in listed(s, "web")] == [["v2"]])
+    restart_with_only_those()
+
+
+def test_an_agent_without_a_state_directory_remembers_a_port_while_it_runs(server, start_agent, files):
+    s = server()
+    with daemon(A) as sock:
+        web = service(A, port_of(sock))
+        put(files, "web.json", web)
+        start_agent(s)
+        wait_checked(s)
+    put(files, "web.json", {**web, "tags": ["v2"]})
+    wait_until(lambda: [(i["state"], i["tags"]) for i in listed(s, "web")] == [("critical", ["v2"])])
 
 
 def test_restarts_change_nothing(server, start_agent, files, state):
@@ -321,6 +362,50 @@ def test_a_mistyped_option_is_an_error(server, start_agent, files):
     assert "expected yes or no" in s.cli("register", "web", A, "80", "--meta", f"{OPT_OUT}=off", check=False).stderr
     put(files, "web.json", service(A, 80, meta={OPT_OUT: "off"}))
     start_agent(s).wait_log("expected yes or no")
+
+
+def test_the_server_watches_the_files_that_it_reads(server, files, tmp_path):
+    port = free_port()
+    put(files, "web.json", [service(A, port), service(B, port)])
+    put(files, "others.json", [service("192.0.2.1", port, "remote"), service(B, port, "off", meta={OPT_OUT: "no"}),
+                               service(B, port, "typo", meta={OPT_OUT: "off"}), service(B, free_port(), "translated"),
+                               service(B, port, "default")])
+    with daemon(A, port) as survivor:
+        def leaves_in_time():
+            with daemon(B, port):
+                wait_checked(s, count=2)
+                wait_served(s, "web", A, B)
+                stays(lambda: served(s, "web") == [A, B], PROBE_S)
+            is_late = lasts(lambda: served(s, "web") != [A], 4)
+            wait_served(s, "web", A)
+            return not is_late
+
+        s = server(config="[service default]\ncheck = ttl 1h\n",
+                   options={"registry.services_dir": files, "server.state_dir": tmp_path, "server.sandbox": "strict"})
+        sometimes(leaves_in_time)
+        assert [checks(s, name) for name in ("remote", "off", "translated", "typo", "default")] == [
+            [], [], [], ["agent:port"], ["ttl 1h"]]
+        assert "expected yes or no" in s.log() and "event=port_unchecked service=translated" in s.log()
+        s.call("REGISTER", "web", A, port, "ID", listed(s, "web")[0]["id"])  # A client may repeat a definition.
+
+        s.restart()
+        wait_states(s, "web", "passing", "critical")
+        with daemon(B, port):
+            wait_served(s, "web", A, B)
+        assert select.select([survivor], [], [], 0)[0] == []
+
+
+def test_the_server_watches_an_address_that_its_host_gains(start_network, server, files):
+    start_network(1)
+    with daemon("0.0.0.0") as sock:
+        put(files, "web.json", service("192.0.2.7", port_of(sock)))
+        s = server(options={"registry.services_dir": files})
+        assert checks(s) == []
+        subprocess.run(["ip", "address", "add", "192.0.2.7/32", "dev", "lo"], check=True)
+        wait_checked(s)
+        subprocess.run(["ip", "address", "del", "192.0.2.7/32", "dev", "lo"], check=True)
+        wait_until(lambda: checks(s) == [])
+    assert served(s, "web") == ["192.0.2.7"]
 
 
 def test_in_a_cluster(cluster, start_agent, files):

@@ -71,9 +71,9 @@ def test_drain_removes_from_dns_and_off_restores(server):
     s = server()
     s.cli("register", "web", "10.0.0.1", "80")
     assert s.query_records("web.service.local", "A") == ["10.0.0.1"]
-    done = s.cli("drain", "--wait", "web", "10-0-0-1-80")
-    assert done.stdout.splitlines() == ["draining, cached responses expire in 5s",
-                                        "drained; now empty or without a working instance: web"]
+    done = s.cli("drain", "--wait", "--except", "web", "web", "10-0-0-1-80")
+    assert done.stdout.splitlines() == ["draining, safe to stop in 5s", "safe to stop"]
+    assert "all instances of web are drained" in s.cli("doctor", check=False).stdout
     assert s.query_records("web.service.local", "A") == []
     s.cli("drain", "--off", "web", "10-0-0-1-80")
     assert s.query_records("web.service.local", "A") == ["10.0.0.1"]

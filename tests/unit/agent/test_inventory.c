@@ -219,7 +219,7 @@ static void a_listing_removes_and_moves_only_its_own_instances(void **state)
     struct source *other = inventory_add_source(f->inventory);
     assert_int_equal(put(f->source, "k", "10.0.0.2", NULL, plain), 0);
     source_begin_listing(f->source);
-    assert_int_equal(put(other, "k", "10.0.0.2", NULL, plain), ERR_BADARG);
+    assert_int_equal(put(other, "k", "10.0.0.2", NULL, plain), ERR_BLOCKED);
     assert_int_equal(put(f->source, "moved", "10.0.0.2", NULL, plain), 0);
     source_end_listing(f->source);
     assert_false(manifest(f)->is_complete);

@@ -19,6 +19,8 @@
 #include "base/log.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
+#include "control/health/io/port_check.h"
+#include "control/servicefile/io/own_ports.h"
 #include "control/servicefile/io/watch.h"
 #include "control/store/options.h"
 #include "model/registry/host_name.h"
@@ -27,10 +29,12 @@
 enum scan_stage { STAGE_IDLE, STAGE_PLAN, STAGE_STEP, STAGE_FINISH };
 
 struct services {
-    struct servicefile_module_deps deps; /* for `rollcalld -t`, without loop, main_loop and core */
+    struct servicefile_module_deps deps; /* for `rollcalld -t`, without loop, main_loop, core and network */
     const struct config *config;         /* NULL if the module is disabled */
     struct services_watch *watch;
     struct static_set *set;
+    struct own_ports ports;
+    bool has_new_addresses; /* since `ports` has last seen the instances */
     struct effects effects;
     void (*report)(const char *text); /* receives errors for `rollcalld -t`; if NULL, they are logged */
     unsigned n_errors;                /* number of errors reported */
@@ -110,6 +114,12 @@ static int parse(struct services *v, const char *name, const char *text, size_t 
     if (out->commands != NULL)
         buf_printf(warnings, "%s: the server ignores this file, because only `rollcall agent` runs checks with args\n",
                    name);
+
+    /* The agent rejects such a file. Release 2.1 has served it here, so it must stay in effect. */
+    struct err cause;
+    for (size_t i = 0; rc == 0 && i < out->n; i++)
+        if (port_check_verify_option(spec_meta(out->items[i].spec, PORT_CHECK_KEY), &cause) != 0)
+            buf_printf(warnings, "%s:%u: %s; it counts as yes\n", name, out->items[i].line, cause.text);
     return rc;
 }
 
@@ -256,16 +266,25 @@ static void on_remove(void *arg, const char *service, const char *id)
     effects_clear(&v->effects);
 }
 
-static void on_error(void *arg, const char *text)
+static void on_error(void *ports, const char *text)
 {
-    report_error(arg, text, "the rest of the file is applied");
+    report_error(CONTAINER_OF(ports, struct services, ports), text, "the rest of the file is applied");
 }
 
 /* ── stages of a scan ── */
 
 static struct static_sink sink_of(struct services *v)
 {
-    return (struct static_sink){.arg = v, .add = on_add, .remove = on_remove, .report = on_error};
+    return (struct static_sink){.arg = &v->ports, .add = own_ports_add, .remove = own_ports_remove, .report = on_error};
+}
+
+static void init_set(struct services *v)
+{
+    effects_init(&v->effects);
+    v->set = static_set_new();
+    v->ports.deps = &v->deps;
+    v->ports.registry_sink = (struct static_sink){.arg = v, .add = on_add, .remove = on_remove};
+    v->ports.state_path = v->deps.has_state_dir ? v->config->server.state_dir : NULL;
 }
 
 /* Runs STAGE_PLAN, which reads the directory and finds the differences, or STAGE_FINISH, which records what was
@@ -412,28 +431,38 @@ static void begin_scan(struct services *v, bool is_forced, bool may_wait)
     continue_scan(v);
 }
 
-/* Before each run of the core, continues the current scan, and starts another if a change or a reload calls for it. */
+/* Before each run of the core, continues the current scan, and starts another if a change or a reload calls for it.
+ * The probes of the ports take turns with that. */
 static void on_event(void *self, enum module_event event)
 {
     struct services *v = self;
     if (event == MODULE_DEFAULT_ADDRESS_CHANGED)
         v->is_reload_due = true; /* Unchanged files must be parsed again too. */
-    if (event != MODULE_BEFORE_CORE)
+    v->has_new_addresses |= event == MODULE_ADDRESSES_CHANGED;
+    if (event != MODULE_BEFORE_CORE || !own_ports_collect(&v->ports))
         return;
+
     continue_scan(v);
     if (v->stage == STAGE_IDLE && (v->is_due || v->is_reload_due)) {
         begin_scan(v, v->is_reload_due, true);
         v->is_due = v->is_reload_due = false;
     }
+
+    if (v->stage == STAGE_IDLE && v->has_new_addresses) {
+        static_set_repeat(v->set, &(struct static_sink){.arg = &v->ports, .add = own_ports_adopt});
+        v->has_new_addresses = false;
+    }
+    if (v->stage != STAGE_STEP)
+        own_ports_probe(&v->ports);
 }
 
-/* Asks the event loop not to sleep (0) while steps of a scan remain. Otherwise the module has no deadline. */
+/* Asks the event loop not to sleep (0) while steps of a scan remain. The end of a thread wakes it. */
 static uint64_t next_ms(const void *self)
 {
     const struct services *v = self;
     if (v->stage == STAGE_STEP)
         return 0;
-    return UINT64_MAX;
+    return own_ports_next_ms(&v->ports);
 }
 
 /* Called when the directory may have changed. on_event then starts a scan. */
@@ -470,8 +499,7 @@ void servicefile_module_start(struct services *v, const struct servicefile_modul
 {
     v->deps = *deps;
     v->config = settings->config;
-    effects_init(&v->effects);
-    v->set = static_set_new();
+    init_set(v);
     v->watch = services_watch_new(deps->loop, &(struct services_watch_callbacks){.arg = v, .changed = on_changed});
     begin_scan(v, true, false);
 }
@@ -505,6 +533,7 @@ static void stop(void *self)
     struct services *v = self;
     if (v->has_thread)
         pthread_join(v->thread, NULL);
+    own_ports_fini(&v->ports);
     free(v->dir);
     services_watch_free(v->watch);
     static_set_free(v->set);
@@ -533,9 +562,8 @@ int services_check(const struct config *c, const struct zones *names, void (*rep
                          .report = report};
     if (c->registry.services_address != NULL)
         v.deps.default_address = c->registry.services_address;
-    effects_init(&v.effects);
+    init_set(&v);
     v.deps.registry = registry_new(&c->registry.options, &c->dns.policy, 0, 0, 0);
-    v.set = static_set_new();
     registry_reserve(v.deps.registry, (const char *const *)names->reserved, names->n_reserved, 0, &v.effects);
     log_set_level(LOG_LEVEL_WARN); /* suppress the info messages about valid files */
     begin_scan(&v, true, false);

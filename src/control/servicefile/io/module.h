@@ -10,6 +10,7 @@
 #include "control/core/core.h"
 #include "nameserver/publish/io/zones.h"
 #include "control/servicefile/reconcile.h"
+#include "platform/net/hostnet/hostnet.h"
 #include "platform/sys/module.h"
 
 struct services;
@@ -22,6 +23,8 @@ struct servicefile_module_deps {
     struct registry *registry;
     const char *host_name;       /* this server's name, for the IDs of instances without an address */
     const char *default_address; /* for instances without one; changes with MODULE_DEFAULT_ADDRESS_CHANGED */
+    const struct hostnet *network;
+    bool has_state_dir;
 };
 
 extern const struct module servicefile_module;

@@ -223,7 +223,7 @@ def test_a_stopping_container_is_drained_and_then_removed(host, options):
 
 def test_a_drain_by_an_operator_outlasts_an_agent_restart(host):
     host.wait_served(host.start_container("web1"))
-    host.rollcall("drain", "web", host.instances()[0]["id"], "--wait")
+    host.rollcall("drain", "web", host.instances()[0]["id"], "--force")
     assert host.served() == []
     host.stop_agent()
     host.start_agent()

@@ -1,13 +1,16 @@
 """Revoking or replacing a token ends what it has taken, and rotating one costs an honest client nothing."""
 
 import json
+import os
 import socket
+import subprocess
 
 import pytest
 
 import store_file
 from access_fixture import private_file
 from cli_process import CliProcess
+from listing import pairs
 from resp_client import Error
 from stored_tokens import Admin, digest, is_valid, login
 from waiting import stays, wait_until
@@ -154,6 +157,49 @@ def test_rotation_leaves_no_gap(site, start_agent, client):
         events = site.cli("events", "--json").stdout
     changes = [event for event in map(json.loads, events.splitlines()) if event.get("service") == "web"]
     assert changes and all(change.get("new", "passing") == "passing" for change in changes), changes
+
+
+def revoke_at_terminal(site, answer):
+    """Returns the exit status and the output of `token revoke app`."""
+    master, terminal = os.openpty()
+    os.write(master, answer.encode())
+    done = subprocess.run([site.s.client, "-s", f"{site.s.registry_host}:{site.s.registry_port}", "--token-file",
+                           site.admin.path, "token", "revoke", "app"], stdin=terminal, stdout=terminal, stderr=terminal,
+                          check=False)
+    output = os.read(master, 65536).decode()
+    os.close(master)
+    os.close(terminal)
+    return done.returncode, output
+
+
+def test_revocation_names_a_forgotten_host_but_no_finished_one(site, start_agent):
+    def leases():
+        return sorted(pairs(item)["service"] for item in boss.call("TOKEN", "LEASES", "app"))
+
+    old = site.create("app", "write=*", "--replace")
+    files = {name: private_file(site.directory / f"{name}.token", old) for name in ("web", "kept", "mistyped")}
+    start_agent(site.s, "--token-file", files["web"])
+    with login(site.s, site.admin.path.read_text()) as boss, \
+            CliProcess(site.s, "--token-file", files["kept"], "register", "--keep", "kept", HONEST, 80), \
+            CliProcess(site.s, "--token-file", files["mistyped"], "register", "--keep", "mistyped", HONEST, 80) as typo:
+        wait_until(lambda: leases() == ["kept", "mistyped", "web"])
+        new = site.create("app2", "write=*")
+        for name, secret in ("mistyped", "wrong"), ("web", new), ("kept", new):
+            private_file(files[name], secret)
+        wait_until(lambda: leases() == ["mistyped"])
+        status, output = revoke_at_terminal(site, "n\n")
+        assert status == 1 and "instance mistyped" in output and is_valid(site.s, old) and typo.stderr() == ""
+
+        private_file(files["mistyped"], new)
+        wait_until(lambda: leases() == [])
+        status, output = revoke_at_terminal(site, "")
+        assert status == 0 and "Continue" not in output and not is_valid(site.s, old)
+
+
+def test_a_script_revokes_at_once(site):
+    site.send(site.token_file.read_text(), f"REGISTER web {HONEST} 80 ID a HOLDER h")
+    done = site.cli("token", "revoke", "app")
+    assert done.stdout == "revoked app\n" and "instance web a" in done.stderr
 
 
 def test_revocation_lists_what_an_admin_token_has_granted(site):

@@ -1,17 +1,15 @@
-/* The check that a lease client gives to an instance of its own host that has none. The port passes while the kernel
- * lists a listener for it, and nothing is sent to that. Once it has had a listener and has lost it, a refused
- * connection fails it like an adaptive TCP check. See "The port check" in docs/design/lease-client.md.
- *
- * A program calls port_check_init, sets lease.port, and adds port_check_text to its REGISTER. The lease client does the
- * rest. Times are clock_mono_ms. */
-#ifndef CLIENT_PORT_CHECK_H
-#define CLIENT_PORT_CHECK_H
+/* The check that a lease client or a standalone server gives to an instance of its own host that has none. The port
+ * passes while the kernel lists a listener for it, and nothing is sent to that. Once it has had a listener and has lost
+ * it, a refused connection fails it like an adaptive TCP check. See "The port check" in docs/design/lease-client.md. */
+#ifndef CONTROL_HEALTH_IO_PORT_CHECK_H
+#define CONTROL_HEALTH_IO_PORT_CHECK_H
 
-#include "client/lease.h"
 #include "model/registry/check.h"
+#include "model/spec/spec.h"
 #include "platform/net/open_ports.h"
 
-#define PORT_CHECK_KEY "rollcall-port-check" /* metadata whose value "no" turns the check off */
+#define PORT_CHECK_KEY  "rollcall-port-check" /* metadata whose value "no" turns the check off */
+#define PORT_MEMORY_DIR "open-ports"          /* in a state directory */
 
 enum port_listener { LISTENER_NONE, LISTENER_TCP, LISTENER_UDP };
 
@@ -26,13 +24,15 @@ struct port_check {
     struct ip_endpoint endpoints[2]; /* one for each IP address */
     size_t n_endpoints;
     bool is_udp;                 /* The registration says so. */
-    enum port_listener listener; /* the first that it has had; a program may restore it after port_check_init */
+    enum port_listener listener; /* the first that it has had */
+    const char *state_path;      /* borrowed; the directory that remembers that across a reboot, or NULL */
     struct check_state state;    /* It has no results while the check does not apply. */
     char note[ERR_TEXT_MAX];     /* explains the state, or PORT_UNCHECKED */
     uint64_t due_ms;             /* of the next probe */
     unsigned n_misses;           /* probes that have found no listener before the first */
     bool has_seen_udp, has_warned;
 
+    /* For client/port_request.h. */
     bool is_requested;         /* REGISTER has the check. */
     bool was_accepted;         /* A server has accepted such a REGISTER. */
     uint64_t omitted_until_ms; /* after a server has refused it */
@@ -50,13 +50,15 @@ int port_check_verify_option(const char *value, struct err *e) MUST_CHECK;
 /* Prepares the check of an instance's address and port. `option` is the value of PORT_CHECK_KEY, or NULL. Returns false
  * if there is nothing to check: the option is "no", the port is 0, or the address is a host name. */
 bool port_check_init(struct port_check *p, const char *address, uint16_t port, bool is_udp, const char *option);
+/* Does the same for a new definition, which must also have no check. `p` is zeroed, or that of the previous definition,
+ * and then continues if the address and the port are the same. A port that `state_path` remembers has had a listener. */
+bool port_check_define(struct port_check *p, const struct instance_spec *d, const char *state_path);
+/* Sets p->listener, and remembers it. Logs a failure. */
+void port_check_learn(struct port_check *p, enum port_listener listener);
 /* Probes the port, and sets p->due_ms. Blocks for at most 10 ms for each address. */
 enum port_event port_check_probe(struct port_check *p, struct port_scan *scan, uint64_t now_ms);
-/* Decides before each round whether l->port is part of the registration, and marks the lease if that has changed. */
-void port_check_plan(struct lease *l, bool is_supported, uint64_t now_ms);
-/* Returns the check for REGISTER, or NULL if there is none. `p` may be NULL. */
-const char *port_check_text(const struct port_check *p);
-/* Appends the REPORT of l->port, if there is one. Returns the number of requests. */
-size_t port_check_encode_report(struct lease *l, bool only_failures, struct buf *requests);
+/* Returns the latest result, which borrows from `p`. */
+struct check_report port_check_report(const struct port_check *p, uint64_t now_ms);
+void port_check_log(const struct port_check *p, enum port_event event, const char *service, const char *id);
 
 #endif

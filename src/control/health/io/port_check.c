@@ -1,15 +1,17 @@
 /* A missing listener alone proves nothing: the port may be translated, and a redirect in PREROUTING even refuses local
  * connections while it works for other hosts. In any doubt, the instance is therefore served as if it had no check. */
-#include "client/port_check.h"
+#include "control/health/io/port_check.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 
-#include "base/io/clock.h"
+#include "base/io/file.h"
+#include "base/log.h"
 #include "base/text/cstr.h"
-#include "client/client.h"
 #include "platform/net/dial_error.h"
 #include "platform/net/socket_address.h"
 #include "platform/net/sockopt.h"
@@ -17,7 +19,6 @@
 #define CONNECT_TIMEOUT_MS 10  /* The kernel usually refuses before connect returns. */
 #define CONFIRM_MS         100 /* until a result that contradicts the status is tested again */
 #define WARNING_MISSES     3   /* A program may start a little later than its client. */
-#define OMISSION_MS        30000
 
 static const struct check_spec thresholds = {.type = CHECK_TCP, .rise = 2, .fall = 3, .is_adaptive = true};
 
@@ -39,6 +40,63 @@ bool port_check_init(struct port_check *p, const char *address, uint16_t port, b
     if (parsed.has_v6)
         p->endpoints[p->n_endpoints++] = ip_endpoint_of(true, parsed.v6, port);
     return p->n_endpoints > 0;
+}
+
+/* ── remembering listeners ── */
+
+/* A port that has had a listener has an empty file, such as "10.0.0.5:80.tcp". It is never deleted, because a release
+ * may remove a definition, and bring it back with a daemon that does not start. */
+static bool find_path(const struct port_check *p, enum port_listener listener, char out[PATH_MAX])
+{
+    char endpoint[IP_ENDPOINT_TEXT_MAX];
+    return p->state_path != NULL &&
+           snprintf(out, PATH_MAX, "%s/" PORT_MEMORY_DIR "/%s.%s", p->state_path,
+                    ip_endpoint_text(&p->endpoints[0], endpoint), listener == LISTENER_UDP ? "udp" : "tcp") < PATH_MAX;
+}
+
+void port_check_learn(struct port_check *p, enum port_listener listener)
+{
+    char path[PATH_MAX], directory[PATH_MAX];
+    p->listener = listener;
+    if (!find_path(p, listener, path))
+        return;
+
+    snprintf(directory, sizeof(directory), "%s/" PORT_MEMORY_DIR, p->state_path);
+    (void)mkdir(directory, 0700);                           /* file_replace reports a failure. */
+    if (file_replace(path, "", 0, 0600, FILE_NO_SYNC) != 0) /* Waiting for the disk would delay the renewals. */
+        log_event(LOG_LEVEL_WARN, "state_not_saved", "path", path, "reason", strerror(errno), NULL);
+}
+
+static enum port_listener recall_listener(const struct port_check *p)
+{
+    char path[PATH_MAX];
+    for (enum port_listener listener = LISTENER_TCP; listener <= LISTENER_UDP; listener++)
+        if (find_path(p, listener, path) && access(path, F_OK) == 0)
+            return listener;
+    return LISTENER_NONE;
+}
+
+bool port_check_define(struct port_check *p, const struct instance_spec *d, const char *state_path)
+{
+    char address[ADDRESS_TEXT_MAX];
+    struct port_check next;
+    if (d->n_checks > 0 || !port_check_init(&next, spec_address(d, address), d->port, !spec_may_accept_tcp(d),
+                                            spec_meta(d, PORT_CHECK_KEY))) {
+        *p = (struct port_check){.n_endpoints = 0};
+        return false;
+    }
+
+    bool is_same = p->n_endpoints == next.n_endpoints && ip_endpoint_is_equal(&p->endpoints[0], &next.endpoints[0]) &&
+                   ip_endpoint_is_equal(&p->endpoints[1], &next.endpoints[1]);
+    if (is_same) {
+        p->is_udp = next.is_udp;
+        return true;
+    }
+
+    *p = next;
+    p->state_path = state_path;
+    p->listener = recall_listener(p);
+    return true;
 }
 
 /* ── asking the kernel ── */
@@ -131,7 +189,7 @@ static enum port_event judge(struct port_check *p, const struct own_endpoints *o
         enum port_event event = apply_result(p, false, "a program listens on the port", now_ms);
         if (p->listener != LISTENER_NONE)
             return event;
-        p->listener = found;
+        port_check_learn(p, found);
         return PORT_LEARNED;
     }
     bool needs_udp = p->listener == LISTENER_UDP || p->is_udp; /* A kernel may be able to list only TCP sockets. */
@@ -180,44 +238,23 @@ enum port_event port_check_probe(struct port_check *p, struct port_scan *scan, u
     return PORT_UNCHANGED;
 }
 
-/* ── requests ── */
+/* ── results ── */
 
-void port_check_plan(struct lease *l, bool is_supported, uint64_t now_ms)
+struct check_report port_check_report(const struct port_check *p, uint64_t now_ms)
 {
-    struct port_check *p = l->port;
-    p->was_accepted |= p->is_requested && l->is_registered;
-    /* A quota or a full store refuses the changed registration, but still lets the previous one renew the lease. */
-    if (p->is_requested && !p->was_accepted && l->has_failed)
-        p->omitted_until_ms = now_ms + OMISSION_MS;
-    bool is_omitted = now_ms < p->omitted_until_ms && p->state.status == CHECK_PASSING;
-    bool is_wanted = is_supported && check_has_results(&p->state) && !is_omitted;
-    l->has_new_spec |= is_wanted != p->is_requested;
-    p->is_requested = is_wanted;
-}
-
-const char *port_check_text(const struct port_check *p)
-{
-    if (p == NULL || !p->is_requested)
-        return NULL;
-    return p->state.status == CHECK_PASSING ? CHECK_OF_OPEN_PORT : CHECK_OF_PORT;
-}
-
-size_t port_check_encode_report(struct lease *l, bool only_failures, struct buf *requests)
-{
-    if (l->goal != LEASE_SERVED || !l->port->is_requested)
-        return 0;
-    if (l->id[0] == '\0') { /* The reply to REGISTER has yet to name it. */
-        l->has_new_reports = true;
-        return 0;
-    }
-    struct check_report report = check_report_of(&l->port->state, &thresholds);
-    if (only_failures && report.status != CHECK_CRITICAL)
-        return 0;
+    struct check_report report = check_report_of(&p->state, &thresholds);
     report.check = CHECK_OF_PORT;
-    report.note = l->port->note;
-    report.passed_age_ms = check_passed_age_ms(check_passed_ms(&l->port->state), clock_mono_ms());
-    struct report_command command;
-    size_t argc = report_command_init(&command, l->service, l->id, &report);
-    client_encode(requests, command.argv, argc);
-    return 1;
+    report.note = p->note;
+    report.passed_age_ms = check_passed_age_ms(check_passed_ms(&p->state), now_ms);
+    return report;
+}
+
+void port_check_log(const struct port_check *p, enum port_event event, const char *service, const char *id)
+{
+    if (event == PORT_UNCHECKED)
+        log_event(LOG_LEVEL_WARN, "port_unchecked", "service", service, "id", id, "reason", p->note, "impact",
+                  "a closed port does not take the instance out of DNS", NULL);
+    else if (event != PORT_UNCHANGED)
+        log_event(p->state.status == CHECK_PASSING ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "check", "service", service, "id",
+                  id, "check", "port", "status", check_status_name(p->state.status), "output", p->note, NULL);
 }
