@@ -171,6 +171,8 @@ static void try_next(struct dial *d)
     while (d->next != NULL) {
         const struct addrinfo *a = d->next;
         d->next = a->ai_next;
+        if (d->os_errno != 0 && dial_lacks_ipv6_source(a->ai_addr))
+            continue;
         int fd = start_connect(d, a);
         if (fd < 0)
             continue;

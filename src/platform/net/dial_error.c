@@ -1,12 +1,28 @@
 #include "platform/net/dial_error.h"
 
 #include <errno.h>
+#include <netinet/in.h>
 #include <string.h>
+#include <unistd.h>
 
 bool dial_is_local_error(int os_errno)
 {
     return os_errno == EMFILE || os_errno == ENFILE || os_errno == ENOMEM || os_errno == ENOBUFS ||
            os_errno == EADDRNOTAVAIL; /* No local port is free. */
+}
+
+bool dial_lacks_ipv6_source(const struct sockaddr *to)
+{
+    if (to->sa_family != AF_INET6)
+        return false;
+
+    /* UDP sends nothing here, and has another error for a lack of ports. */
+    int fd = socket(AF_INET6, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0)
+        return false;
+    bool is_lacking = connect(fd, to, sizeof(struct sockaddr_in6)) != 0 && errno == EADDRNOTAVAIL;
+    close(fd);
+    return is_lacking;
 }
 
 const char *dial_strerror(int os_errno)

@@ -3,12 +3,16 @@
 #define PLATFORM_NET_DIAL_ERROR_H
 
 #include <stdbool.h>
+#include <sys/socket.h>
 
 /* Takes the place of errno when an ICMP error, rather than a TCP reset, has caused ECONNREFUSED. */
 #define DIAL_REJECTED (-1)
 
 /* Returns whether an errno value means that this host has run out of descriptors, ports or memory. */
 bool dial_is_local_error(int os_errno);
+/* Returns true for an IPv6 address that this host has no source address for, such as ::1 where IPv6 is disabled. A
+ * connection to it fails as if no port were free, which must not hide the result of a name's other addresses. */
+bool dial_lacks_ipv6_source(const struct sockaddr *to);
 /* Returns a static description of an errno value for use inside a message, such as "connection refused". */
 const char *dial_strerror(int os_errno);
 

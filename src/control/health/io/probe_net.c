@@ -187,6 +187,9 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
     t->denial = target_filter(&t->request.target, &at->addr);
     if (t->denial != NULL)
         return CURL_SOCKET_BAD;
+    if (t->has_socket && dial_lacks_ipv6_source(&at->addr))
+        return CURL_SOCKET_BAD;
+
     t->has_socket = true;
     t->fd = socket(at->family, at->socktype | SOCK_CLOEXEC, at->protocol);
     if (t->fd < 0) {

@@ -307,3 +307,12 @@ def test_localhost_is_the_host_of_the_instance(server, certificate, start_networ
         assert secure.names == ["localhost"]
         assert consul(s, here.address, TCP=local.endpoint) == ("passing", "connected")
         assert native(s, f"tcp://{local.endpoint}", address=there.address) == ("passing", "connected")
+
+
+@pytest.mark.parametrize("target", ["http://{}:9/", "tcp://{}:9", "tcp://{}:9 match=hello", "grpc://{}:9"])
+@pytest.mark.parametrize("name", ["localhost", "dual.test"])
+def test_closed_port_is_critical_on_a_host_that_lacks_ipv6(lone_host, server, tmp_path, name, target):
+    lone_host.run("unshare", "--mount-proc", "sysctl", "-qe", "net.ipv6.conf.lo.disable_ipv6=1")
+    (tmp_path / "hosts").write_text(f"127.0.0.1 {name}\n::1 {name}\n")
+    s = server(through=lone_host.wrapper)
+    assert native(s, target.format(name)) == ("critical", "connection refused")
