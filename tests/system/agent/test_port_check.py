@@ -165,6 +165,7 @@ def test_the_first_listener_changes_neither_id_nor_drain_nor_dns_nor_backups(ser
         assert "nothing checks" not in s.cli("ls", "web").stdout + s.cli("explain", "web").stdout
 
 
+@pytest.mark.ipv6
 def test_which_sockets_count(server, start_agent, files):
     s = server()
     udp = socket.SOCK_DGRAM

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from capabilities import need_namespaces, with_directory
 from certificates import Authority, tls_options, write_secret
 from waiting import TIMEOUT_S
 
@@ -129,12 +130,12 @@ def test_errors_name_the_file_and_the_line(tmp_path, text, message):
     assert rollcall(config, "ls", "--help").returncode == 0
 
 
-@needs_root
 def test_later_files_win(server, tmp_path):
+    need_namespaces()
     s = server()
     sysconfdir = subprocess.check_output([os.environ["ROLLCALLD"], "--help"], text=True)
     etc = next(word for word in sysconfdir.split() if "/rollcall/rollcalld.conf" in word).split("/rollcall/")[0]
-    hiding_etc = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" "$1" && shift && exec "$@"', tmp_path, etc]
+    hiding_etc = with_directory(tmp_path, etc)
     env = {"HOME": f"{tmp_path}/home", "XDG_CONFIG_HOME": ""}
 
     def origin():

@@ -10,7 +10,7 @@ import pytest
 from cli_process import CliProcess
 from listing import alerts, listed
 from ports import free_port
-from processes import children
+from processes import children, is_alive
 from waiting import lasts, sometimes, wait_until
 
 SERVE = """
@@ -264,7 +264,7 @@ def test_killing_the_client_ends_the_program_and_the_lease(server):
         cli.wait_error("registered")
         [child] = children(cli.process.pid)
         cli.end(signal.SIGKILL)
-        wait_until(lambda: not os.path.exists(f"/proc/{child}"), what="the child exits")
+        wait_until(lambda: not is_alive(child), what="the child exits")
         wait_until(lambda: s.call("LIST", "web") == [], what="the lease expires")
 
 

@@ -16,6 +16,7 @@ import pytest
 import redis
 from dns.rcode import NOERROR, NXDOMAIN, SERVFAIL
 
+from capabilities import need_namespaces
 from dns_client import DnsClient
 from ports import free_ports
 from waiting import TIMEOUT_S, wait_until
@@ -174,8 +175,7 @@ def test_backup_is_identical_at_every_node_and_after_a_restore(cluster):
 
 
 def test_etcd_host_name_in_the_own_zone(cluster, tmp_path):
-    if subprocess.run(["unshare", "-m", "true"], capture_output=True, check=False).returncode != 0:
-        pytest.skip("a private resolv.conf requires root")
+    need_namespaces()
     c, address = cluster(nodes=0), f"127.53.{random.randint(1, 254)}.{random.randint(1, 254)}"
     (tmp_path / "resolver").write_text(f"nameserver {address}\n")
     through = ["unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"', f"{tmp_path}/resolver"]

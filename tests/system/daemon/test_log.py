@@ -5,10 +5,8 @@ import pty
 import re
 import select
 import socket
-import subprocess
 
-import pytest
-
+from capabilities import need_namespaces
 from resp_client import RespClient
 from waiting import TIMEOUT_S, wait_until
 
@@ -44,8 +42,7 @@ def assert_lines_are_dropped_and_counted(s, fd):
 
 
 def test_syslog(server, tmp_path):
-    if subprocess.run(["unshare", "--mount", "true"], check=False, capture_output=True).returncode != 0:
-        pytest.skip("needs a mount namespace")
+    need_namespaces()
     path = tmp_path / "log"
 
     def syslogd():

@@ -9,6 +9,7 @@ import tempfile
 
 import pytest
 
+from capabilities import need_namespaces
 from processes import children
 from waiting import TIMEOUT_S, wait_until
 
@@ -107,10 +108,8 @@ def test_signals_during_startup_are_deferred(server, number, event):
 
 def start_as_pid_1(server, *through, **kw):
     """Returns the server and the ID that its PID 1 has outside the namespace."""
-    unshare = ["unshare", "--pid", "--kill-child", "--mount-proc"]
-    if subprocess.run([*unshare, "true"], check=False).returncode != 0:
-        pytest.skip("PID namespaces are not permitted")
-    s = server(through=[*unshare, *through], **kw)
+    need_namespaces()
+    s = server(through=["unshare", "--pid", "--kill-child", "--mount-proc", *through], **kw)
     return s, children(s.pid)[0]
 
 

@@ -13,6 +13,7 @@ import dns.rrset
 import pytest
 
 import hosts
+from capabilities import with_directory
 from dns_client import DnsClient, flags
 from lone_host import LoneHost
 from tools import built_in_path
@@ -29,13 +30,8 @@ both_transports = pytest.mark.parametrize("tcp", [False, True], ids=["udp", "tcp
 
 
 def mount_routes(program, directory):
-    """Returns a wrapper command under which the relay finds its routes in `directory`. An overlay provides the mount
-    point, which this machine may lack."""
-    target = Path(built_in_path(program, "/resolver/routes")).parent
-    base = next(path for path in target.parents if path.exists())
-    (directory / "overlay" / target.relative_to(base)).mkdir(parents=True)
-    return ["unshare", "--mount", "sh", "-ec", f"mount -t overlay none -o lowerdir={directory}/overlay:{base} {base}\n"
-            f'mount --bind {directory} {target}; exec "$@"', "sh"]
+    """Returns a wrapper command under which the relay finds its routes in `directory`."""
+    return with_directory(directory, Path(built_in_path(program, "/resolver/routes")).parent)
 
 
 class Relay(DnsClient):

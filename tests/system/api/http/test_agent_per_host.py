@@ -3,12 +3,12 @@
 import concurrent.futures
 import itertools
 import json
-import os
 
 import pytest
 
 import consul_hosts
 import store_file
+from capabilities import need_namespaces
 from certificates import reload
 from consul_hosts import ADDRESSES, EXPORTER, SHARED_IDS, TTL, parsed, passing
 from hosts import named
@@ -19,7 +19,6 @@ from waiting import wait_until
 PER_HOST = {"http.agent_per_host": "yes"}
 TOKENS = "web web-12345678 read=* write=web\nother other-123456 read=* write=other\nall all-12345678 write=*\n"
 WEB, OTHER, ALL = (line.split()[1] for line in TOKENS.splitlines())
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 
 def caller(*servers, token=None):
@@ -238,8 +237,8 @@ def test_a_standalone_server_is_one_agent_and_warns(server):
     assert sorted(passing(call, "web")) == [1, 2] and "contend" not in doctor()
 
 
-@needs_root
 def test_the_node_of_an_agents_instance_is_its_host(server, start_agent, tmp_path):
+    need_namespaces()
     s = server(options={"server.id": "srv"})
     call = caller(s)
     (tmp_path / "services.d").mkdir(mode=0o755)

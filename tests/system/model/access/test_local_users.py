@@ -17,7 +17,8 @@ from scripted_target import ScriptedTarget
 from stored_tokens import Admin
 from waiting import TIMEOUT_S, wait_until
 
-pytestmark = [pytest.mark.invariant, pytest.mark.skipif(hosts.skip_reason() is not None, reason="needs root")]
+pytestmark = [pytest.mark.invariant,
+              pytest.mark.skipif(hosts.skip_reason() is not None, reason=str(hosts.skip_reason()))]
 
 NOBODY = {"user": 65534, "group": 65534, "extra_groups": []}
 MEMBER = NOBODY | {"extra_groups": [4242]}

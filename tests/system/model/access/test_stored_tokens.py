@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from access_fixture import connect, private_file, run, secret, token_file
+from capabilities import need_namespaces
 from event_stream import EventStream
 from http_client import http_request, register
 from ports import free_port
@@ -50,8 +51,7 @@ def test_other_users_cannot_create_the_first_token(server):
 
 
 def test_client_finds_the_default_socket(server):
-    if subprocess.run(["unshare", "-mn", "true"], capture_output=True, check=False).returncode != 0:
-        pytest.skip("a private /run requires root")
+    need_namespaces()
     script = 'mount -t tmpfs none /run && ip link set lo up && exec "$@"'
     s = server(dev=False, config="", registry=None, through=["unshare", "-mn", "sh", "-c", script, "sh"],
                options={"registry.services_dir": "{directory}/none"})
