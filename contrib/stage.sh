@@ -89,37 +89,43 @@ trap 'exit 130' INT TERM
 
 # ── the build ──
 
-# Builds a copy of the source in $work/build. Prints the progress, and writes all other output to the file $1.
+programs=(rollcalld rollcall contrib/demo)
+
+# build_copy LOG [CONFIGURE_OPTION...]: builds the programs from a copy of the source in $work/build, for one use and
+# without optimization. Prints the progress, and writes all other output to LOG.
 # shellcheck disable=SC2154 # The sourcing script sets $top.
 build_copy() {
     note "preparing the source"
     source_copy "$top" "$work/src" >>"$1" 2>&1 && mkdir "$work/build" && cd "$work/build" || return 1
     note "configuring"
-    "$work/src/configure" -q --disable-tests >>"$1" 2>&1 || return 1
+    "$work/src/configure" -q --disable-tests --disable-dependency-tracking CFLAGS="${CFLAGS:--O0 -pipe}" "${@:2}" \
+        >>"$1" 2>&1 || return 1
     note "compiling"
-    make -s -j"$(nproc)" 2>&1 | tee -a "$1" | show_progress "$(find "$work/src/src" -name '*.c' | wc -l)"
+    # Only the default target generates the headers first, so it stays, but without the agent and its libraries.
+    make -s -j"$(nproc)" bin_PROGRAMS=rollcall noinst_LIBRARIES= 2>&1 | tee -a "$1" |
+        show_progress "$(find "$work/src/src" -name '*.c' | wc -l)"
     return "${PIPESTATUS[0]}"
 }
 
 # shellcheck disable=SC2154 # The sourcing script loads packages.sh.
-build() {
+build() { # [CONFIGURE_OPTION...]
     bin=$work/bin
     export ROLLCALL_CONFIG=/dev/null # This host's client.conf is for other servers.
     mkdir "$bin"
     if [ -n "${ROLLCALL_BUILD:-}" ]; then
         packages_need "$packages_try"
-        cp "$ROLLCALL_BUILD"/{rollcalld,rollcall,rollcall-agent,rollcall-cluster,contrib/demo} "$bin"
+        cp "${programs[@]/#/$ROLLCALL_BUILD/}" "$bin"
         cd "$work" || exit
         return
     fi
-    caption "Building rollcall in $work; this takes a few minutes"
+    caption "Building rollcall in $work; this takes about a minute"
     packages_need "$packages_build" "$packages_try"
     programs_need dig redis-cli
-    if ! build_copy "$work/build.log"; then
+    if ! build_copy "$work/build.log" "$@"; then
         tail -n 40 "$work/build.log" >&2
         fail "the build failed"
     fi
-    cp rollcalld rollcall rollcall-agent rollcall-cluster contrib/demo "$bin"
+    cp "${programs[@]}" "$bin"
     cd "$work" || exit
     note "done: $("$bin/rollcalld" --version | head -n 1)"
 }
