@@ -18,6 +18,7 @@
 #include "platform/config/io/file.h"
 #include "platform/net/tls.h"
 #include "platform/sys/daemonize.h"
+#include "platform/sys/privileges.h"
 
 #define LAST_LINES_MS 500
 
@@ -84,6 +85,17 @@ static void log_out_of_memory(void)
     finish_log();
 }
 
+/* The default ports, socket and store are those of an installed server, so an ordinary user fails at each in turn. */
+static void log_start_failure(const struct options *o, const struct err *e)
+{
+    bool is_ordinary_user = geteuid() != 0 && privileges_default_user() == NULL;
+    if (is_ordinary_user && !o->has_config_path && !o->source.is_dev)
+        log_event(LOG_LEVEL_ERROR, "start_failed", "reason", e->text, "fix",
+                  "for a trial that needs no root and stores nothing, run rollcalld --dev", NULL);
+    else
+        log_event(LOG_LEVEL_ERROR, "start_failed", "reason", e->text, NULL);
+}
+
 /* Runs the server from start to exit, and returns the exit status. Takes ownership of `in` and `copy`. `is_init`
  * says that the process was started as PID 1. */
 static int run(const struct options *o, struct inputs *in, struct shared_text *copy, bool is_init)
@@ -110,7 +122,7 @@ static int run(const struct options *o, struct inputs *in, struct shared_text *c
     if (rc == 0)
         server_leave(&s);
     else
-        log_event(LOG_LEVEL_ERROR, "start_failed", "reason", e.text, NULL);
+        log_start_failure(o, &e);
     server_stop(&s);
     if (FREES_AT_EXIT)
         server_free(&s); /* Optional: freeing a million instances takes seconds, and exit reclaims them anyway. */

@@ -599,9 +599,26 @@ static void write_ready_fd(const struct server *s, int fd)
     close(fd);
 }
 
+/* Port 53 is the only one that resolv.conf can name, and a host that names it needs other names too. */
+static void warn_if_trial_does_not_forward(const struct server *s)
+{
+    if (!s->source.is_dev || forward_config(s->inputs->config)->n_upstreams > 0)
+        return;
+
+    for (size_t i = 0; i < s->sockets.n_dns; i++) {
+        if (s->sockets.dns[i].port == 53) {
+            log_event(LOG_LEVEL_WARN, "not_forwarding", "impact",
+                      "--dev does not forward, so other names fail if resolv.conf lists only this server", "fix",
+                      "add -o forward.upstreams=ADDRESS, with the address of your network's name server", NULL);
+            return;
+        }
+    }
+}
+
 void server_report_ready(const struct server *s, int fd)
 {
     struct buf dns = {0}, registry = {0}, http = {0};
+    warn_if_trial_does_not_forward(s);
     sockets_text(s->sockets.dns, s->sockets.n_dns, &dns);
     sockets_text(s->sockets.registry.at, s->sockets.registry.n, &registry);
     sockets_text(s->sockets.http.at, s->sockets.http.n, &http);

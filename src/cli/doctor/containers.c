@@ -204,7 +204,7 @@ static void advise(struct doctor *d, const struct engine *e)
 {
     if (e->dns_file[0] != '\0')
         buf_printf(&d->advice, "Remove the name servers from %s, and restart %s.\n", e->dns_file, e->name);
-    buf_puts(&d->advice, "Run `sudo rollcall resolver enable`, and restart the containers.\n");
+    doctor_advise_resolver(d, ", and restart the containers.");
 }
 
 static void check_engine(struct doctor *d, const struct engine *e)

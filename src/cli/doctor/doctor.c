@@ -81,6 +81,22 @@ void doctor_advise_config(struct doctor *d, const char *action)
         buf_printf(&d->advice, "sudo systemctl %s rollcalld\n", has_no_file ? "restart" : action);
 }
 
+void doctor_advise_resolver(struct doctor *d, const char *more)
+{
+    if (!doctor_is_dev(d) || !d->is_server_local) {
+        buf_printf(&d->advice, "Run `sudo rollcall resolver enable`%s\n", more);
+        return;
+    }
+
+    /* That command needs an installation, and the host should not come to depend on a trial. */
+    buf_reset(&d->advice);
+    buf_printf(&d->advice,
+               "# Then: dig @%s -p %s %s\n"
+               "Programs do not use a --dev server, so query it directly. For them, install rollcall, start it\n"
+               "without --dev, and run `rollcall doctor` again.\n",
+               d->address, d->port, d->service[0] != '\0' ? d->service : d->domain);
+}
+
 void doctor_advise_listen(struct doctor *d, const char *address)
 {
     char list[DOCTOR_LISTEN_MAX];

@@ -56,6 +56,7 @@ struct doctor {
     bool is_server_local;                                    /* the server runs on this host */
     struct resolv_conf resolv;
     bool uses_resolved, uses_nscd; /* the C library sends lookups to this daemon, regardless of resolv.conf */
+    bool has_resolver_advice;      /* the check of the local resolver has found a problem */
     bool is_name_resolved;         /* the C library resolves `service` correctly */
 
     const char *check; /* name of the running check */
@@ -75,6 +76,8 @@ void doctor_advise(struct doctor *d, const char *snippet);
 void doctor_config_path(struct doctor *d, char out[PATH_MAX]);
 /* Starts advice to edit the server's configuration file. `action` is a verb of systemctl, such as "reload". */
 void doctor_advise_config(struct doctor *d, const char *action);
+/* Advises enabling the local resolver, in a sentence that `more` ends. Beside a --dev server, replaces all advice. */
+void doctor_advise_resolver(struct doctor *d, const char *more);
 /* Advises adding a DNS listener on port 53 of `address`. */
 void doctor_advise_listen(struct doctor *d, const char *address);
 /* Advises adding this host to the section's `allow` list. `others` precedes it, for example "local, ". */

@@ -16,8 +16,7 @@
 
 static void advise_resolver_command(struct doctor *d)
 {
-    buf_puts(&d->advice,
-             "Run `sudo rollcall resolver enable`. To do it by hand, see `rollcall doctor --snippet PROGRAM`.\n");
+    doctor_advise_resolver(d, ". To do it by hand, see `rollcall doctor --snippet PROGRAM`.");
 }
 
 /* ── nsswitch.conf ── */

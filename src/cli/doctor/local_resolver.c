@@ -79,12 +79,16 @@ void doctor_local_resolver(struct doctor *d)
         doctor_report(d, DOCTOR_WARNING, "the local resolver does not respond on %s, so lookups are slow or fail",
                       text);
     }
-    if (d->root[0] != '\0' || !doctor_read(d, RESOLVER_ROUTES, text))
-        return;
-    check_routes(d, text, "domain_");
-    check_routes(d, text, "forwarded_domain_");
-    repeat_checks_of_enable(d);
-    if (d->n_findings == n_before)
+
+    bool is_checked = d->root[0] == '\0' && doctor_read(d, RESOLVER_ROUTES, text);
+    if (is_checked) {
+        check_routes(d, text, "domain_");
+        check_routes(d, text, "forwarded_domain_");
+        repeat_checks_of_enable(d);
+    }
+
+    d->has_resolver_advice = d->n_findings > n_before;
+    if (is_checked && !d->has_resolver_advice)
         doctor_report(d, DOCTOR_OK, "the local resolver suits this host%s",
                       geteuid() == 0 ? "" : "; only root can check the firewall and the containers' networks");
 }

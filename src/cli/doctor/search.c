@@ -244,8 +244,8 @@ static void check_wildcards(struct doctor *d, const char *served)
         snprintf(name, sizeof(name), "any-service.%s.%s", served, domain);
         if (!is_external(d, domain) || (!has_address(d, name, DNS_A) && !has_address(d, name, DNS_AAAA)))
             continue;
-        if (doctor_can_access(d, RESOLVER_ADDRESSES, F_OK))
-            buf_puts(&d->advice, "First follow any advice about the local resolver. If that does not help:\n");
+        if (d->has_resolver_advice)
+            buf_puts(&d->advice, "First follow the advice about the local resolver. If that does not help:\n");
         buf_printf(&d->advice,
                    "Add a TXT record for %s.%s to that zone, which ends the wildcard there.\n"
                    "If the wildcard is an address= line of dnsmasq, add: address=/%s.%s/\n",

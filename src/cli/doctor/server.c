@@ -466,6 +466,9 @@ static void report_not_forwarded(struct doctor *d, struct dns_response *r)
     doctor_reason(r, reason);
     if (r->ede == EDE_PROHIBITED) {
         doctor_advise_allow(d, "forward", "local, ");
+    } else if (r->ede == EDE_NOT_AUTHORITATIVE && doctor_is_dev(d)) {
+        buf_puts(&d->advice, "--dev turns forwarding off. Start the server again with `-o forward.upstreams=ADDRESS`,\n"
+                             "where ADDRESS is your network's name server.\n");
     } else if (r->ede == EDE_NOT_AUTHORITATIVE) {
         doctor_advise_config(d, "reload");
         buf_printf(&d->advice,

@@ -92,7 +92,7 @@ def public_dns(query):
 
 
 class ResolverHost(LoneHost):
-    def __init__(self, directory, make_server, port=53, options=None):
+    def __init__(self, directory, make_server, port=53, options=None, dev=True):
         super().__init__(str(directory))
         self.directory = str(directory)
         self._add_interface()
@@ -107,7 +107,7 @@ class ResolverHost(LoneHost):
             self.public_dns = Upstream(public_dns, UPSTREAM, 53)
             self.public_dns.__enter__()
             self.server = make_server(dns=f"127.0.0.1:{port}", options=options or {"forward.upstreams": UPSTREAM},
-                                      through=self.wrapper)
+                                      through=self.wrapper, dev=dev, config=None if dev else "")
             self.server.call("REGISTER", "web", SERVICE_ADDRESS, 80, "TTL", 0)
 
     def _add_interface(self):

@@ -2,6 +2,7 @@
 
 import json
 import pathlib
+import re
 import shutil
 import socket
 import tempfile
@@ -113,7 +114,7 @@ def test_nscd_host_cache_is_a_warning(host, root):
 
 def test_only_name_server_does_not_forward(host, root, server):
     with host:
-        other = server(dns="127.0.0.7:53", options={"forward.upstreams": "no"})
+        other = server(dns="127.0.0.7:53", dev=False, config="", options={"forward.upstreams": "no"})
     status, found = host.doctor("--root", root(resolv="nameserver 127.0.0.7\n"),
                                 "-s", f"127.0.0.1:{other.registry_port}")
     assert status == 1
@@ -197,8 +198,32 @@ def first_error(host, directory, other):
 
 def test_nonstandard_port_on_this_host_advises_the_local_resolver(host, root, server):
     with host:
-        other = server(dns="127.0.0.9:5300")
+        other = server(dns="127.0.0.9:5300", dev=False, config="")
     assert "rollcall resolver enable" in first_error(host, root(resolv="nameserver 127.0.0.9\n"), other)["advice"]
+
+
+def test_advice_beside_a_trial_server_works_when_pasted(host, root, server):
+    with host:
+        trial = server(dns="127.0.0.1:5300")
+        trial.call("REGISTER", "db", "10.0.0.7", 5432)
+    wrong = first_error(host, root(resolv=f"nameserver {UPSTREAM}\n"), trial)
+    assert "resolver enable" not in wrong["advice"]
+    assert re.search(r"\sA\s+10\.0\.0\.7\n", host.output("sh", "-c", wrong["command"]))
+
+
+def test_trial_server_in_resolv_conf_names_the_option_that_forwards(host, root, server):
+    directory = root(resolv="nameserver 127.0.0.12\n")
+    with host:
+        trial = server(dns="127.0.0.12:53")
+    option = "-o forward.upstreams=ADDRESS"
+    assert option in trial.log() and option in first_error(host, directory, trial)["advice"]
+    trial.stop()
+
+    with host:
+        trial = server(*option.replace("ADDRESS", UPSTREAM).split(), dns="127.0.0.12:53")
+        elsewhere = server(dns="127.0.0.12:5300")
+    assert findings(host, directory, "-s", f"127.0.0.1:{trial.registry_port}") == {}
+    assert "not_forwarding" not in trial.log() + elsewhere.log()
 
 
 def test_advice_names_a_config_file_that_the_server_will_read(host, root, server):
@@ -339,8 +364,10 @@ def test_unresponsive_name_server_times_out(host):
 # ── text output ──
 
 
-def test_text_output_includes_the_fix(host, root):
-    done = host.output(host.server.client, "-s", f"127.0.0.1:{host.server.registry_port}", "doctor", "--root",
+def test_text_output_includes_the_fix(host, root, server):
+    with host:
+        installed = server(dev=False, config="")
+    done = host.output(host.server.client, "-s", f"127.0.0.1:{installed.registry_port}", "doctor", "--root",
                        root(resolv=f"nameserver {UPSTREAM}\n", nsswitch="hosts: files\n"))
     assert "\n         in /etc/nsswitch.conf:\n             # " in done
     assert f"""error    resolv.conf the name server {UPSTREAM} cannot resolve service.local: NXDOMAIN

@@ -75,7 +75,7 @@ def test_systemd_resolved(host, has_dhcp):
     """With DHCP, rollcalld uses the system's upstreams, and resolv.conf points to systemd-resolved. Because
     systemd-resolved tries every server for nonexistent names, this risks a forwarding loop."""
     Tool("systemd-resolved")
-    h = host(options={"forward.upstreams": "/etc/resolv.conf"} if has_dhcp else None)
+    h = host(options={"forward.upstreams": "/etc/resolv.conf"} if has_dhcp else None, dev=False)
     process = h.start_resolved(has_dhcp)
     assert "rollcall resolver enable" in advice(h)["advice"]
     process.kill()

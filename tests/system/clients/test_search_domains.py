@@ -152,3 +152,16 @@ def test_doctor_finds_a_wildcard_that_rollcall_cannot_stop(site, record):
     assert "TXT record for service.local.corp.example " in first and "service.consul.corp.example" in second
     site.host.run(ENABLE)
     assert advice() == []
+
+
+def test_doctor_refers_to_advice_about_the_resolver_only_if_it_has_some(site):
+    def advice():
+        findings = json.loads(site.host.attempt(f"rollcall -s {SERVER}:5380 doctor --json").stdout)
+        return next(f["advice"] for f in findings if (f["check"], f["state"]) == ("search", "error"))
+
+    site.start_server("[dns]\ndomain = service.example\n")
+    set_wildcard(site, f"A {WILDCARD}")
+    site.host.run(ENABLE)
+    assert advice().startswith("Add a TXT record")
+    site.start_server("[dns]\ndomain = service.example, service.consul\n")
+    assert advice().startswith("First follow the advice about the local resolver")

@@ -9,7 +9,9 @@ import tempfile
 
 import pytest
 
+from capabilities import need_namespaces
 from tools import Tool
+from waiting import TIMEOUT_S
 
 NOBODY = 65534
 PACKAGED = 61234  # the UID of the user rollcall in these tests
@@ -49,8 +51,7 @@ def test_root_switches_to_the_package_user(server, tmp_path):
             others = [other for other in f.read().splitlines() if not other.startswith("rollcall:")]
         (tmp_path / name).write_text("\n".join([*others, line, ""]), encoding="utf-8")
     mount = f"mount --bind {tmp_path}/passwd /etc/passwd && mount --bind {tmp_path}/group /etc/group"
-    if subprocess.run(["unshare", "--mount", "sh", "-c", mount], check=False).returncode != 0:
-        pytest.skip("mounting is not permitted")
+    need_namespaces()
     with tempfile.TemporaryDirectory(prefix="rollcall-lib-") as above:
         os.chmod(above, 0o755)  # like /var/lib: world-readable, writable only by root
         s = server(dev=False, dns=port_53(), options={"server.user": "", "server.state_dir": f"{above}/state"},
@@ -92,3 +93,20 @@ def test_disabled_sandbox_keeps_privileges(server):
 def test_systemd_unit_is_hardened():
     """The systemd exposure score must be at most 2.0 out of 10. A unit without hardening scores 9.6."""
     Tool("systemd-analyze").accepts("security", "--offline=true", "--threshold=20", UNIT)
+
+
+@needs_root
+@pytest.mark.parametrize("failure", ["address", "socket", "store"])
+def test_ordinary_user_without_a_configuration_is_told_of_dev(public_program, failure):
+    def start(*args):
+        # The default port 53 is open to all users in a container.
+        options = {"dns.listen": "192.0.2.1:53" if failure == "address" else "127.0.0.1:0", "http.listen": "",
+                   "registry.listen": "unix:/run/absent/rollcall.sock" if failure == "socket" else "127.0.0.1:0",
+                   "server.state_dir": "/var/lib/absent", "registry.services_dir": ""}
+        command = [os.environ["ROLLCALLD"], *args, *(f"-o{key}={value}" for key, value in options.items())]
+        done = subprocess.run(command, user=NOBODY, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+        assert done.returncode == 1 and "event=start_failed" in done.stderr
+        return done.stderr
+
+    assert "stores nothing, run rollcalld --dev" in start()
+    assert "--dev" not in start("-c", os.devnull)
