@@ -1,5 +1,6 @@
 """The setup commands as cloud-init and Ansible use them: repeatedly, too early, and on hosts with a wrong clock."""
 
+import base64
 import json
 import re
 import shutil
@@ -21,9 +22,14 @@ pytestmark = pytest.mark.third_party
 UNCHANGED = "Nothing has changed.\n"
 
 
-def guide_block(start):
+def guide_text(part):
+    """Returns the guide's block of YAML that contains `part`."""
     guide = Path(source_path("docs/clustering.md")).read_text(encoding="utf-8")
-    return yaml.safe_load(re.search(f"```yaml\n({start}.*?)```", guide, re.S)[1])
+    return next(block for block in re.findall("```yaml\n(.*?)```", guide, re.S) if part in block)
+
+
+def guide_block(part):
+    return yaml.safe_load(guide_text(part))
 
 
 def snapshot(host):
@@ -256,3 +262,28 @@ def test_the_second_run_of_the_guides_ansible_task_changes_nothing(joining_site)
     before = host.run(state)
     assert re.search(r"ok=1 +changed=0 ", host.run(play))
     assert host.run(state) == before and site.resolves(WEB, "10.99.0.80")
+
+
+# Only the modules that the recipe needs. The others would resize disks and create keys.
+CLOUD_CFG = {"datasource_list": ["NoCloud"], "network": {"config": "disabled"}, "system_info": {"distro": "debian"},
+             "cloud_init_modules": ["write-files"], "cloud_config_modules": ["runcmd"],
+             "cloud_final_modules": ["scripts-user"]}
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("is_valid", [True, False])
+def test_cloud_init_runs_the_guides_recipe(joining_site, is_valid):
+    site, host = joining_site, joining_site.host
+    program = Path(tools.Tool("cloud-init").program)
+    invitation = host.path("/root/web.invitation").read_bytes() if is_valid else b"not an invitation"
+    user_data = guide_text("write_files").replace("INVITATION_IN_BASE64", base64.b64encode(invitation).decode())
+    host.run("rm -rf /etc/cloud /var/lib/cloud")
+    site.write("/etc/cloud/cloud.cfg", yaml.dump(CLOUD_CFG))
+    site.write("/var/lib/cloud/seed/nocloud/meta-data", "instance-id: app\n")
+    site.write("/var/lib/cloud/seed/nocloud/user-data", user_data)
+
+    stages = host.attempt(f"""export PYTHONPATH={program.parents[1]}/lib/python3/dist-packages
+        for stage in 'init --local' init 'modules --mode config' 'modules --mode final'; do {program} $stage; done""")
+    assert (stages.returncode == 0) == is_valid, stages.stderr
+    if is_valid:
+        assert site.resolves(WEB, "10.99.0.80") and not host.path("/run/invitation").exists()
