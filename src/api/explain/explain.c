@@ -728,15 +728,18 @@ static bool may_explain(const struct explanation *x)
     return access_allows(x->context->client, RIGHT_READ, has_label ? x->match.service_label : NULL);
 }
 
+#define REMEDY "run `sudo rollcall explain` on a server, or grant the right read=%s"
+
 /* Returns ERR_NOPERM with a message for the name `text`, which may be a mistyped name in the client's scope. */
 static int deny(const struct explanation *x, const char *text, struct err *e)
 {
     const char *token = access_name(x->context->client);
     const char *similar = find_similar_service(x);
+    const char *service = strchr(text, '.') == NULL ? text : "SERVICE"; /* The match would reveal what exists. */
     if (similar != NULL)
-        return err_set(e, ERR_NOPERM, "token \"%s\" may not read \"%.100s\"; did you mean %s?", token, text, similar);
-    return err_set(e, ERR_NOPERM, "token \"%s\" may not read \"%.100s\": it is not a name of the token's services",
-                   token, text);
+        return err_set(e, ERR_NOPERM, "token \"%s\" may not read \"%.100s\"; " REMEDY "; or did you mean %s?", token,
+                       text, service, similar);
+    return err_set(e, ERR_NOPERM, "token \"%s\" may not read \"%.100s\"; " REMEDY, token, text, service);
 }
 
 int explain_name(const struct render_context *context, const char *text, const char *const notes[2], struct writer *w,

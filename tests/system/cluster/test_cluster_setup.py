@@ -617,3 +617,15 @@ def test_five_thousand_hosts_can_have_two_tokens_each(boot):
     a.run("rollcall cluster remove h7")
     assert {host["name"] for host in a.hosts()} == {"a", "web", *(f"h{k}" for k in range(5000) if k != 7)}
     assert a.run("rollcall backup -").stdout.count('"host-h') == 10000
+
+
+def test_explain_on_an_application_host_names_remedies_that_work(boot):
+    a, app = boot("a", "app")
+    create_servers(a)
+    app.join(a, "invite --host app --write web")
+    a.run("rollcall register db 10.0.0.9 5432 --ttl 0")
+    assert "run `sudo rollcall explain` on a server, or grant the right read=db" in app.refusal("rollcall explain db")
+    assert "1 instance of db" in a.run("rollcall explain db").stdout
+
+    app.join(a, "invite --host app --write web --read db")
+    assert "1 instance of db" in app.run("rollcall explain db").stdout
