@@ -130,9 +130,8 @@ struct http_server;
 
 /* A streaming handler embeds this as the first member of its stream state. */
 struct http_stream {
-    /* Appends about `budget` bytes to `out`. `is_timed_out` is true if the wait expired without a change. */
-    enum http_pump (*pump)(struct http_stream *s, const struct http_server *server, bool is_timed_out, struct buf *out,
-                           size_t budget);
+    /* Appends about `budget` bytes to `out`. */
+    enum http_pump (*pump)(struct http_stream *s, const struct http_server *server, struct buf *out, size_t budget);
     void (*free)(struct http_stream *s);
     struct http_wait wait; /* the condition to wait for after HTTP_PUMP_IDLE; pump may update it */
     size_t n_bytes;        /* size of the buffers that only this stream holds */

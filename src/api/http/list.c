@@ -200,8 +200,7 @@ static enum http_pump send_head(struct list_stream *l, struct buf *out, size_t b
 
 /* Appends the next part of a streamed list to `out`: from the shared head while the stream has one, extending it if
  * necessary, and otherwise from the stream's own writer. */
-static enum http_pump pump(struct http_stream *s, const struct http_server *server, bool is_timed_out, struct buf *out,
-                           size_t budget)
+static enum http_pump pump(struct http_stream *s, const struct http_server *server, struct buf *out, size_t budget)
 {
     struct list_stream *l = CONTAINER_OF(s, struct list_stream, stream);
     bool is_at_end_of_head = l->head != NULL && l->sent == l->head->body.len;

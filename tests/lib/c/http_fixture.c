@@ -142,7 +142,7 @@ static void read_stream(struct http_fixture *w, struct http_call *call)
     enum http_pump progress = HTTP_PUMP_MORE;
     for (w->n_chunks = 0; progress != HTTP_PUMP_END && !w->body.failed; w->n_chunks++) {
         must(w->n_chunks < RUNS_MAX);
-        progress = call->stream->pump(call->stream, &w->server, progress == HTTP_PUMP_IDLE, &w->body, STREAM_BUDGET);
+        progress = call->stream->pump(call->stream, &w->server, &w->body, STREAM_BUDGET);
     }
 }
 

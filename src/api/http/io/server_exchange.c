@@ -119,8 +119,7 @@ void exchange_run(struct exchange *x, const struct effect *result, bool is_timed
 static bool pump_stream(struct exchange *x)
 {
     struct http_stream *s = x->call.stream;
-    enum http_pump pumped = s->pump(s, &x->httpd->server, x->call.is_timed_out, &x->body, STREAM_BUDGET);
-    x->call.is_timed_out = false;
+    enum http_pump pumped = s->pump(s, &x->httpd->server, &x->body, STREAM_BUDGET);
     x->has_stream_ended = pumped == HTTP_PUMP_END;
     if (x->body.len == 0 && !x->body.failed)
         buf_fini(&x->body); /* free the buffer, because thousands of streams may be idle */

@@ -99,8 +99,7 @@ static void write_live(void *output, uint64_t revision)
 
 /* Appends the next slice of events to `out`, starting over with "reset" and a snapshot if events were missed. Returns
  * HTTP_PUMP_MORE until the client is up to date. Then it schedules the next keepalive and returns HTTP_PUMP_IDLE. */
-static enum http_pump pump(struct http_stream *s, const struct http_server *server, bool is_timed_out, struct buf *out,
-                           size_t budget)
+static enum http_pump pump(struct http_stream *s, const struct http_server *server, struct buf *out, size_t budget)
 {
     struct sse_stream *sse = CONTAINER_OF(s, struct sse_stream, stream);
     struct sse_output output = {.context = api_context(sse->call), .out = out};
@@ -119,9 +118,12 @@ static enum http_pump pump(struct http_stream *s, const struct http_server *serv
     bool is_current = change_cursor_pump(&sse->changes, &output.context, &sink);
     if (!is_current)
         return HTTP_PUMP_MORE;
-    if (is_timed_out && out->len == len_before)
+
+    /* A change that the client may not read also wakes the stream, and must not postpone the keepalive. */
+    if (out->len == len_before && server->time->now_ms >= s->wait.until_ms)
         buf_puts(out, ":\n\n"); /* the keepalive comment */
-    s->wait.until_ms = (server->time->now_ms + sse->keepalive_ms) / STEP_MS * STEP_MS;
+    if (out->len > len_before)
+        s->wait.until_ms = (server->time->now_ms + sse->keepalive_ms) / STEP_MS * STEP_MS;
     return HTTP_PUMP_IDLE;
 }
 

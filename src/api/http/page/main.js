@@ -12,6 +12,7 @@ import * as query from "./query.js"
 
 const RETRY_MS = 1000
 const HIDDEN_POLL_MS = 10000
+const STALE_MS = 28000 // the server sends a keepalive after at most 25 s
 const FORBIDDEN_RETRY_MS = 60000 // retry delay after HTTP 403, to avoid prompting for a token every second
 
 const services = new Map()
@@ -111,7 +112,18 @@ function pause(ms, signal) {
 let stop = null
 document.addEventListener("visibilitychange", () => stop?.abort())
 
+// A frozen server or a lost route closes no connection, so only the silence shows it.
+let stale_timer = null
+function expect_more() {
+  clearTimeout(stale_timer)
+  stale_timer = setTimeout(() => {
+    if ($("link").dataset.state === "passing") set_connection_status("critical", "stale: no response")
+    stop.abort()
+  }, STALE_MS)
+}
+
 function on_event(type, data, loaded_revision) {
+  expect_more()
   if (type === "reset") stop.abort()
   else if (type === "change" || type === "override") on_change(data, data.revision > loaded_revision)
   else if (type === "live") set_connection_status("passing", "live")
@@ -125,6 +137,7 @@ async function run() {
     let wait_ms = RETRY_MS
     try {
       const revision = await load()
+      expect_more()
       if (document.hidden) wait_ms = HIDDEN_POLL_MS
       else await follow(revision, changes.CHANGES_KEPT, stop.signal, (type, data) => on_event(type, data, revision))
     } catch (error) {

@@ -90,6 +90,7 @@ export async function find_instances(search) {
 }
 
 // Calls on(type, data) for the `last` events up to revision `from` and for every later event, until the stream ends.
+// The server's keepalive is an event of the type "keepalive".
 // Uses fetch because EventSource cannot send an Authorization header.
 export async function follow(from, last, signal, on) {
   const response = await request(`/v1/events?from=${from}&last=${last}`, {signal})
@@ -103,6 +104,7 @@ export async function follow(from, last, signal, on) {
     for (const event of events) {
       const fields = Object.fromEntries(event.split("\n").map((line) => line.split(/: (.*)/s)))
       if (fields.data) on(fields.event, JSON.parse(fields.data))
+      else on("keepalive")
     }
   }
 }

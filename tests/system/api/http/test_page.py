@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import shlex
+import signal
 import socket
 import subprocess
 
@@ -14,7 +15,7 @@ import browser
 from certificates import Authority
 from fake_engine import FakeEngine
 from http_client import http_request
-from waiting import TIMEOUT_S, sometimes
+from waiting import TIMEOUT_S, sometimes, stays
 
 pytestmark = [pytest.mark.seconds(240), pytest.mark.third_party,
               pytest.mark.skipif(browser.CHROMIUM is None or browser.DRIVER is None,
@@ -88,6 +89,39 @@ def test_page_and_status_agree_on_a_silent_instance_that_is_served(page):
         page.call("REGISTER", "web", *backend.getsockname(), "ID", "a", "HOLDER", "h", "RENEW_TIMEOUT", 60)
         b.wait(lambda: b.texts("#overview h2") == ["All services are healthy"])
         assert "services   1: 1 healthy\n" in page.cli("status").stdout
+
+
+def test_frozen_server_is_shown_as_stale_until_it_responds(page):
+    b = page.page
+    os.kill(page.pid, signal.SIGSTOP)
+    try:
+        b.wait(lambda: b.texts("#link") == ["stale: no response"])
+        assert b.run("return document.querySelector('#link').dataset.state") == "critical"
+    finally:
+        os.kill(page.pid, signal.SIGCONT)
+    b.wait(lambda: b.texts("#link") == ["live"])
+    page.call("REGISTER", "web", "10.0.0.5", 80)
+    b.wait(lambda: b.texts("#totals") == ["1 service, 1 of 1 instance served"])
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("has_hidden_changes", [False, True])
+def test_quiet_registry_stays_live(server, chromium, tmp_path, has_hidden_changes):
+    tokens = tmp_path / "tokens"
+    tokens.write_text("root admin-secret admin\n")
+    tokens.chmod(0o600)
+    s, b = server(options={"access.tokens": tokens, "access.anonymous": "read=web"}), chromium
+    s.call("AUTH", "admin-secret")
+    b.open(f"http://{s.http}/")
+    b.wait(lambda: b.texts("#link") == ["live"])
+    weights = itertools.count(1)
+
+    def is_live():
+        if has_hidden_changes:
+            s.call("REGISTER", "payroll", "10.0.0.5", 80, "WEIGHT", next(weights))
+        return b.texts("#link") == ["live"]
+
+    stays(is_live, 60)
 
 
 def test_page_says_when_nothing_checks_an_instance(page):
