@@ -7,6 +7,7 @@
 #include "base/hash.h"
 #include "base/text/cstr.h"
 #include "control/notify/announcement.h"
+#include "control/notify/host_reports.h"
 #include "control/notify/text.h"
 
 #define LABELLED_MAX      1000 /* services with their own series, and likewise alerts */
@@ -181,7 +182,22 @@ static void emit_alerts(const void *values, struct metric_sink *sink)
         emit_alert(v->server, v->selected.items[i], sink);
 }
 
+static void count_host(void *count, const struct listed_host *host)
+{
+    (*(uint64_t *)count)++;
+}
+
+static void emit_hosts(const void *values, struct metric_sink *sink)
+{
+    const struct labelled_values *v = values;
+    uint64_t n_hosts = 0;
+    if (v->server->host_reports != NULL)
+        host_reports_each(v->server->host_reports, count_host, &n_hosts);
+    metric_sample(sink, n_hosts, NULL);
+}
+
 static const struct metric alert_rows[] = {
+    {NULL, "rollcall_hosts", "Hosts that run an agent.", .emit = emit_hosts},
     {NULL, "rollcall_alert", "1 for each active alert that is not silenced.", .emit = emit_alerts},
     {NULL, "rollcall_alerts_omitted", "Such alerts without their own series.", AT(omitted)},
 };

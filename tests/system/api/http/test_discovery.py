@@ -1,11 +1,13 @@
 """Metrics, readiness, and service discovery for Prometheus and Envoy."""
 
+import contextlib
 import json
 import os
 import re
 import shutil
 import signal
 import subprocess
+import urllib.parse
 import urllib.request
 
 import pytest
@@ -89,40 +91,91 @@ def unpacked_prometheus():
     return found
 
 
+@contextlib.contextmanager
+def run_prometheus(directory, config):
+    """Yields a function that returns the result of a query."""
+    program = unpacked_prometheus()
+    (directory / "prometheus.yml").write_text(config)
+    with open(directory / "log", "w+b") as log:
+        running = subprocess.Popen([program, f"--config.file={directory}/prometheus.yml",
+                                    f"--storage.tsdb.path={directory}/data", "--web.listen-address=127.0.0.1:0"],
+                                   stdout=log, stderr=log)
+        try:
+            def listening():
+                return re.search(r"Listening on\W+address=(127\.0\.0\.1:\d+)", (directory / "log").read_text())
+            address = wait_until(listening)[1]
+            wait_until(lambda: "ready to receive web requests" in (directory / "log").read_text())
+
+            def query(expression):
+                url = f"http://{address}/api/v1/query?query={urllib.parse.quote(expression)}"
+                with urllib.request.urlopen(url, timeout=TIMEOUT_S) as reply:
+                    return json.load(reply)["data"]["result"]
+            yield query
+        finally:
+            running.send_signal(signal.SIGTERM)
+            running.wait(20)
+
+
 @pytest.mark.extended
 def test_prometheus_finds_and_scrapes(server, tmp_path):
     s = server()
-    program = unpacked_prometheus()
     host, port = s.http.rsplit(":", 1)
     s.call("REGISTER", "rollcall", host, port, "ID", "self", "TAG", "dns")
-    (tmp_path / "prometheus.yml").write_text(f"""
+    config = f"""
 scrape_configs:
   - job_name: registered
     scrape_interval: 1s
     scrape_timeout: 1s
     http_sd_configs: [{{url: "http://{s.http}/v1/prometheus", refresh_interval: 200ms}}]
     relabel_configs: [{{source_labels: [__meta_rollcall_id], target_label: id}}]
-""")
-    with open(tmp_path / "log", "w+b") as log:
-        running = subprocess.Popen([program, f"--config.file={tmp_path}/prometheus.yml",
-                                    f"--storage.tsdb.path={tmp_path}/data", "--web.listen-address=127.0.0.1:0"],
-                                   stdout=log, stderr=log)
-        try:
-            def listening():
-                return re.search(r"Listening on\W+address=(127\.0\.0\.1:\d+)", (tmp_path / "log").read_text())
-            address = wait_until(listening)[1]
-            wait_until(lambda: "ready to receive web requests" in (tmp_path / "log").read_text())
+"""
+    with run_prometheus(tmp_path, config) as query:
+        found = wait_until(lambda: query('rollcall_instances{state="passing"}'))
+    assert found[0]["metric"]["id"] == "self" and found[0]["metric"]["service"] == "rollcall"
+    assert found[0]["value"][1] == "1"
 
-            def query_prometheus(query):
-                url = f"http://{address}/api/v1/query?query={query}"
-                with urllib.request.urlopen(url, timeout=TIMEOUT_S) as reply:
-                    return json.load(reply)["data"]["result"]
-            found = wait_until(lambda: query_prometheus("rollcall_instances%7Bstate=%22passing%22%7D"))
-            assert found[0]["metric"]["id"] == "self" and found[0]["metric"]["service"] == "rollcall"
-            assert found[0]["value"][1] == "1"
-        finally:
-            running.send_signal(signal.SIGTERM)
-            running.wait(20)
+
+@pytest.mark.extended
+def test_dashboard_opens_with_alerts_and_hosts(server, start_agent, tmp_path):
+    s = server()
+    start_agent(s, "--address", "10.0.0.5")
+    with open(source_path("contrib/grafana.json"), encoding="utf-8") as f:
+        panels = {panel["title"]: panel for panel in json.load(f)["panels"]}
+    assert [title for title, panel in panels.items() if panel["gridPos"]["y"] < 8] == \
+        ["Alerts", "Hosts", "Active alerts", "Hosts with a problem"]
+
+    # Two targets report the same, as the nodes of a cluster do.
+    config = f"""
+scrape_configs:
+  - job_name: rollcall
+    scrape_interval: 500ms
+    static_configs:
+      - {{targets: ["{s.http}"], labels: {{instance: a}}}}
+      - {{targets: ["{s.http}"], labels: {{instance: b}}}}
+"""
+    with run_prometheus(tmp_path, config) as query:
+        def series(title):
+            expressions = [target["expr"].replace("$__rate_interval", "1m") for target in panels[title]["targets"]]
+            return [each for text in expressions for each in query(re.sub(r"\$(server|service)", ".*", text))]
+
+        def values(title):
+            return [each["value"][1] for each in series(title)]
+
+        def subjects(title):
+            return sorted(each["metric"]["subject"] for each in series(title))
+
+        wait_until(lambda: values("Servers ready") == ["2"] and values("Hosts") == ["1"])
+        assert values("Alerts") == ["0"] and series("Active alerts") == series("Hosts with a problem") == []
+
+        s.call("REGISTER", "web", "10.0.0.6", 80, "ID", "spare")
+        s.call("REGISTER", "web", "10.0.0.7", 80, "ID", "a", "CHECK", "ttl 1h initial=passing")
+        s.call("REPORT", "web", "a", "CRITICAL", "disk full")
+        s.call("REGISTER", "web", "127.0.0.1", 0, "ID", "silent", "HOLDER", "h", "RENEW_TIMEOUT", 1,
+               "CHECK", "ttl 2s initial=passing")
+        wait_until(lambda: subjects("Active alerts") == ["a", "host localhost"] and values("Alerts") == ["2"])
+        assert subjects("Hosts with a problem") == ["host localhost"]
+        only_for_clusters = ["Staleness of each node's view of etcd"]
+        wait_until(lambda: [title for title in panels if not series(title)] == only_for_clusters)
 
 
 # ── Envoy ──
