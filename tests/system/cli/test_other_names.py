@@ -235,19 +235,33 @@ DOCKER = """#!/bin/sh
 . /etc/docker.env
 case $1 in
 version) echo $version ;;
-network) printf 'false bridge\\ntrue closed\\n' ;;
+network) [ "$4" != '{{.Driver}}' ] || exec echo $driver
+    printf 'false bridge\\ntrue closed\\n' ;;
 ps) echo 0123456789ab ;;
 inspect) echo $n_dns ;;
 esac
 """
 
 
+def test_enable_mentions_only_what_the_host_has(site):
+    def notices():
+        output = site.host.run(f"{ENABLE} 2>&1; rollcall resolver disable")
+        return [word for word in ("Postfix", "containers", "macvlan") if word in output]
+
+    site.host.run("rm -rf /var/spool/postfix /usr/*bin/{lxc-start,lxd,incus,systemd-nspawn}")
+    assert notices() == []
+    site.host.run("install -D /etc/resolv.conf /var/spool/postfix/etc/resolv.conf")
+    assert notices() == ["Postfix"]
+    site.host.run("rm -r /var/spool/postfix; install /bin/true /usr/bin/lxc-start")
+    assert notices() == ["macvlan"]
+
+
 def test_internal_networks_and_guests_are_announced(site):
     site.write("/usr/local/bin/docker", DOCKER).chmod(0o755)
-    site.write("/etc/docker.env", "version=20.10.24+dfsg1 n_dns=0")
+    site.write("/etc/docker.env", "version=20.10.24+dfsg1 n_dns=0 driver=macvlan")
     site.start_unit("docker", "sleep 1h")
     output = site.host.run(f"{ENABLE} 2>&1")
-    assert re.search("macvlan.*--dns", output)
+    assert re.search("macvlan.*--dns", output) and "Restart the running containers" in output
     for text in output, site.complaints():
         assert re.search("warning: .* internal network closed .*\n.*--dns 169.254.80.53", text)
     for cured in "version=20.10.24 n_dns=1", "version=26.1.5 n_dns=0":
