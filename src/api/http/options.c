@@ -37,15 +37,16 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
     for (size_t i = 0; is_open && i < http->n_listen; i++) {
         if (!config_listen_is_local(&http->listen[i]))
             return ini_error(s, "listen", e,
-                             "%.120s can be reached from other machines: set [access] closed = yes, or insecure = yes",
+                             "%.120s can be reached from other machines: set [access] closed = yes, "
+                             "or [http] insecure = yes",
                              http->listen[i].text);
     }
     for (size_t i = 0; is_open && http->tls_client_ca == NULL && i < http->n_tls_listen; i++) {
         if (!config_listen_is_local(&http->tls_listen[i]))
-            return ini_error(
-                s, "tls_listen", e,
-                "%.120s can be reached from other machines: set [access] closed = yes, tls_client_ca or insecure = yes",
-                http->tls_listen[i].text);
+            return ini_error(s, "tls_listen", e,
+                             "%.120s can be reached from other machines: set [access] closed = yes, "
+                             "[http] tls_client_ca or [http] insecure = yes",
+                             http->tls_listen[i].text);
     }
     if (http->n_tls_listen > 0 && (http->tls_cert == NULL || http->tls_key == NULL))
         return ini_error(s, "tls_listen", e, "TLS requires tls_cert and tls_key");

@@ -128,7 +128,8 @@ static int verify_registry_listen(const struct ini_section *s, const struct conf
         const struct config_listen *l = &c->registry.listen[i];
         if (!config_listen_is_local(l) && !config_is_closed(c) && !c->registry.insecure)
             return ini_error(s, "listen", e,
-                             "%.120s can be reached from other machines: set [access] closed = yes, or insecure = yes",
+                             "%.120s can be reached from other machines: set [access] closed = yes, "
+                             "or [registry] insecure = yes",
                              l->text);
         for (size_t k = 0; k < c->dns.n_listen; k++)
             if (!l->is_unix && config_listen_is_same(l, &c->dns.listen[k]))

@@ -70,7 +70,7 @@ def test_reload_revokes_the_token_of_a_blocking_query(server, tmp_path):
 def test_non_loopback_address_requires_tokens(server):
     done = subprocess.run([os.environ["ROLLCALLD"], "--dev", "--http", "0.0.0.0:0", "-t"], capture_output=True,
                           text=True, timeout=TIMEOUT_S)
-    assert done.returncode != 0 and "set [access] closed = yes, or insecure = yes" in done.stderr
+    assert done.returncode != 0 and "set [access] closed = yes, or [http] insecure = yes" in done.stderr
 
 
 # ── TLS ──

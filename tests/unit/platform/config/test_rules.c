@@ -166,7 +166,7 @@ static void ns_address_accepts_ipv4_and_ipv6(void **state)
 
 static void a_listener_beyond_loopback_needs_a_password(void **state)
 {
-    const char *hint = "can be reached from other machines: set [access] closed = yes, or insecure = yes";
+    const char *hint = "can be reached from other machines: set [access] closed = yes, or [registry] insecure = yes";
     char message[256];
     const char *const open[] = {"0.0.0.0:1", "192.0.2.1:1", "[::]:1", "[2001:db8::1]:1", "[::ffff:127.0.0.1]:1"};
     for (size_t i = 0; i < 5; i++) {
