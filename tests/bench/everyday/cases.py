@@ -154,6 +154,15 @@ def switchover(standby_status, schedule):
         schedule.set(at + 10, [(number + 1) % schedule.size], WORKING)
 
 
+def untagged_switchover(schedule):
+    """The standbys fail their only check, so the service's own name must follow the primary."""
+    schedule.initial[1:] = [BROKEN] * (schedule.size - 1)
+    delay = schedule.random.uniform(0, 2)
+    for number, at in enumerate(range(0, math.ceil(schedule.seconds), 8)):
+        schedule.set(at + delay, [number % schedule.size], BROKEN)
+        schedule.set(at + delay, [(number + 1) % schedule.size], WORKING)
+
+
 CASES = {
     "bad-reload": Case("Bad reload on most", partial(most_fail, BROKEN), load=0.2, limit=6),
     "hang": Case("Most hang for 40 s of every 60", partial(most_fail, HUNG), load=0.2, limit=10),
@@ -183,4 +192,6 @@ CASES = {
     "switchover-503": Case("Switchover, standbys answer 503", partial(switchover, UNAVAILABLE), load=0.05, limit=17),
     "switchover-429": Case("Switchover, standbys answer 429", partial(switchover, TOO_MANY_REQUESTS), load=0.05,
                            limit=17),
+    "untagged-switchover": Case("Roles switch every 8 s without a tag check, 2 / 3 instances", untagged_switchover,
+                                load=0.05, limit=None, sizes=SMALL_SIZES),
 }
