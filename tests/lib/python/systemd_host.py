@@ -138,9 +138,12 @@ class SystemdHost:
         for directory, _, _ in os.walk(self.cgroup, topdown=False):
             os.rmdir(directory)
 
+    def enter(self):
+        """Returns the prefix of a command line that runs on this host."""
+        return ["nsenter", "--target", self.init, "--all", "env", "-i", f"PATH={PATH}"]
+
     def attempt(self, script):
-        enter = ["nsenter", "--target", self.init, "--all", "env", "-i", f"PATH={PATH}"]
-        return subprocess.run([*enter, "bash", "-e", "-o", "pipefail", "-c", script], input="",
+        return subprocess.run([*self.enter(), "bash", "-e", "-o", "pipefail", "-c", script], input="",
                               capture_output=True, text=True, timeout=TIMEOUT_S, start_new_session=True)
 
     def run(self, script):

@@ -19,7 +19,7 @@ from source_tree import source_path
 from waiting import TIMEOUT_S, wait_until
 
 # Read-only commands are retried, because records rotate and health checks are asynchronous.
-RETRIED = ("dig ", "getent ", "rollcall ls ", "rollcall explain ")
+RETRIED = ("dig ", "getent ", "curl -sS http:", "rollcall ls ", "rollcall explain ")
 # The shell is root, and its namespaces might not contain these.
 STOPS_HOST = re.compile(r"(?<![\w-])(reboot|shutdown|poweroff|halt|kexec)(?![\w-])")
 # Gives the shell its own /etc, /var/lib, /var/backups and /usr/local/bin, laid out as by the Debian packages.
@@ -60,6 +60,7 @@ class Terminal:
 
     def __init__(self, directory):
         self.directory = directory
+        self.home = directory  # the same directory, as the shell reaches it
         self.count = 0
         self.host = LoneHost(str(directory))
         # The C library must not reach rollcalld until a document changes this file.
@@ -78,6 +79,14 @@ class Terminal:
             [ $etc = /etc/rollcall ] || { mount -t tmpfs none ${etc%/*} && ln -s /etc/rollcall $etc; }""")
         self.run("unset ROLLCALL_CONFIG; export XDG_CONFIG_HOME=$PWD")
 
+    def become_ordinary_user(self):
+        """Continues in a new shell of the user nobody, to whom the directories above the test's own are closed."""
+        self.run("chown nobody . && mkdir /var/lib/home && mount --bind . /var/lib/home && cd /var/lib/home")
+        self.home = Path("/var/lib/home")
+        print(f"setpriv --reuid nobody --regid nogroup --clear-groups env -i HOME={self.home} "
+              "PATH=/usr/local/bin:/usr/bin bash", file=self.shell.stdin, flush=True)
+        self.run("id -un", "nobody")
+
     def prints(self, command, expected):
         """Returns whether the command succeeds with the expected output, in which "..." matches any text."""
         code = re.sub(r"(^|\s)# .*", "", command, flags=re.M)
@@ -86,7 +95,8 @@ class Terminal:
         script, log = self.directory / f"{self.count}.sh", self.directory / f"{self.count}.log"
         script.write_text(command, encoding="utf-8")
         print(f"$ {command}")
-        print(f". {script} </dev/null >{log} 2>&1; echo $?", file=self.shell.stdin, flush=True)
+        print(f". {self.home / script.name} </dev/null >{self.home / log.name} 2>&1; echo $?", file=self.shell.stdin,
+              flush=True)
         assert select.select([self.shell.stdout], [], [], TIMEOUT_S)[0], f"{command} does not end"
         status = int(self.shell.stdout.readline())
         output = log.read_text(encoding="utf-8")
@@ -122,6 +132,20 @@ class Terminal:
     def close(self):
         self.prints("tail job rollcalld.log", "...")  # pytest shows this after a failure
         self.host.close()
+
+
+class BootedTerminal(Terminal):
+    """A root shell on a SystemdHost. Its programs end when that host is powered off."""
+
+    def __init__(self, host):
+        self.directory, self.home, self.count = host.path("/srv"), Path("/srv"), 0
+        self.shell = subprocess.Popen([*host.enter(), "bash"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+                                      start_new_session=True)
+        self.run(f"cd {self.home}")
+
+    def close(self):
+        self.shell.stdin.close()
+        self.shell.wait()
 
 
 def split_block(block):
@@ -172,7 +196,7 @@ class Guide:
             # Samples may refer to earlier ones, so they add up. They do not affect the running server.
             self.terminal.write(f"/etc/rollcall/samples/conf.d/{self.terminal.count:04}.conf", text)
             self.terminal.run("rollcalld -c /etc/rollcall/samples/rollcalld.conf -t")
-        elif text.endswith("&"):
+        elif re.search(r"&( \w+=\$!)?$", text):
             self.terminal.run(text, expected)
             self.terminal.wait("redis-cli -p 5380 PING", "PONG")
         elif text.startswith(RETRIED):

@@ -4,11 +4,14 @@ Each test is named after its document, and adds only what the document assumes o
 "Guides" in docs/design/testing.md lists the steps that are not run."""
 
 import contextlib
+import shutil
 
 import pytest
 
 import hosts
-from guide import Guide, Terminal
+from guide import BootedTerminal, Guide, Terminal
+from resolver_site import ResolverSite
+from systemd_host import BUILD
 from tools import Tool
 
 MY_SERVER = "#!/bin/sh\nexec nc -lk 10.0.0.5 8080"
@@ -80,17 +83,33 @@ def test_terminal_refuses_to_stop_the_host(terminal, command):
     terminal.run("true  # before a reboot")
 
 
+def see_a_failover(terminal, guide):
+    """Follows the README's first example as an ordinary user, in a directory with the programs of the build."""
+    (terminal.directory / "contrib").mkdir()
+    for program in "rollcalld", "rollcall", "contrib/demo":
+        shutil.copy(BUILD / program, terminal.directory / program)
+    terminal.become_ordinary_user()
+    guide.run("kill $server")
+    terminal.run("wait $server")
+
+
 def test_readme(terminal, guide):
-    add_network(terminal)
-    terminal.start_server()
-    terminal.run("touch healthz")
-    for address in "10.0.0.5", "10.0.0.6":
-        terminal.start(f"python3 -m http.server --bind {address} 8080")
-    guide.go_to("getent")
-    terminal.write("/etc/resolv.conf", "nameserver 127.0.0.1")  # in place of `rollcall resolver enable`
-    guide.take("ssh 10.0.0.6")
-    terminal.stop()
-    guide.finish()
+    see_a_failover(terminal, guide)
+
+
+@pytest.mark.third_party
+def test_readme_after_the_installation(server, tmp_path):
+    with ResolverSite() as site:
+        site.start(server, tmp_path)
+        terminal = site.enter_context(contextlib.closing(BootedTerminal(site.host)))
+        guide = Guide("README.md", terminal)
+        see_a_failover(terminal, guide)
+
+        # The host has the files of the packages, and this is what their installation does.
+        site.write(f"{site.host.etc}/rollcalld.conf", "")
+        site.host.run("id rollcall || useradd --system --no-log-init rollcall; systemctl start rollcalld")
+        site.host.run(guide.take("sudo rollcall resolver enable").removeprefix("sudo "))
+        guide.finish()
 
 
 def test_getting_started(guide):
