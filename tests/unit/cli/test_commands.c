@@ -247,7 +247,8 @@ static void ls_counts_the_issues_of_a_service(void **state)
 
 /* ── token ── */
 
-#define REVOKE  "> TOKEN LIST\n< [{'name':'ci','source':'store','rights':'read=*'}]\n> TOKEN REVOKE ci\n< 'OK'\n"
+#define LISTED  "> TOKEN LIST\n< [{'name':'ci','source':'store','rights':'read=*'}]\n"
+#define REVOKE  LISTED "> TOKEN LEASES ci\n< []\n> TOKEN REVOKE ci\n< 'OK'\n"
 #define REMAINS "> TOKEN LIST\n< []\n> SHARED\n< {}\n> TOKEN REMAINS ci\n"
 #define REVOKED REVOKE "revoked ci\n" REMAINS
 #define ADVICE  "rollcall: if it was stolen, remove these with `rollcall token revoke ci --purge`\n"
