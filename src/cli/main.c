@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <limits.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,6 +21,8 @@ static int exec_external(const struct cli_command *cmd, char **argv)
     *strrchr(self, '/') = '\0';
     snprintf(path, sizeof(path), "%s/rollcall-%s", self, cmd->name);
     argv[0] = path;
+
+    signal(SIGPIPE, SIG_DFL); /* systemd ignores it, and the pipelines of a script would then print errors. */
     execv(path, argv);
     return cli_fail(CLI_REFUSED, "cannot run %s: %s; `rollcall %s` needs this program in the directory of rollcall",
                     path, strerror(errno), cmd->name);
