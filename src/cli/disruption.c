@@ -319,8 +319,8 @@ static int assess_service(struct assessment *a, const char **ids, size_t n)
     }
 
     bool is_excepted = match_exception(a);
-    bool has_left = n > 0 && a->out->n_targets == n_earlier;
-    if (!is_excepted && has_left && a->scope->host != NULL && a->question == DISRUPTION_IS_RELEASED)
+    bool has_left_host = a->scope->host != NULL && n > 0 && a->out->n_targets == n_earlier;
+    if (!is_excepted && has_left_host && a->question == DISRUPTION_IS_RELEASED)
         add_awaited(a, ids[0], "it has just left");
     else if (!is_excepted)
         judge_service(a, targets, others);

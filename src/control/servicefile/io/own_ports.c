@@ -48,9 +48,10 @@ static bool is_on_this_host(const struct own_ports *o, const struct instance_spe
     const struct hostnet *network = o->deps->network;
     if (network == NULL || d->has_host)
         return false;
-    return (d->has_v4 && hostnet_has_address(network, false, d->v4)) ||
-           (d->has_v6 && hostnet_has_address(network, true, d->more->v6)) ||
-           host_is_loopback(spec_target(d, NULL, address));
+
+    bool has_v4 = d->has_v4 && hostnet_has_address(network, false, d->v4);
+    bool has_v6 = d->has_v6 && hostnet_has_address(network, true, d->more->v6);
+    return has_v4 || has_v6 || host_is_loopback(spec_target(d, NULL, address));
 }
 
 static bool has_default_check(const struct own_ports *o, const char *service)
