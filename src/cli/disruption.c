@@ -12,7 +12,7 @@
 #include "model/registry/override/override.h"
 #include "platform/net/socket_address.h"
 
-#define SETTLE_MS 10000 /* how long an instance must have lasted if its predecessors were in a crash loop */
+#define SETTLE_MS 10000 /* how long an instance must have lasted if a crash loop is likely */
 
 /* Some instances of a listing, which it borrows. */
 struct instance_subset {
@@ -52,6 +52,11 @@ static bool is_up(const struct reply *instance)
     return strcmp(reply_field_text(instance, "grade", ""), "up") == 0;
 }
 
+static bool is_settled(const struct reply *instance)
+{
+    return reply_field_number(instance, "registered_ms", 0) >= SETTLE_MS;
+}
+
 /* A drained instance has the grade down, whatever its checks say. */
 static bool passes_checks(const struct reply *instance)
 {
@@ -81,14 +86,14 @@ static bool list_has(const struct reply *list, const char *label)
     return false;
 }
 
-bool disruption_is_own_file_instance(const struct disruption_scope *scope, const struct reply *instance)
+bool disruption_is_on_this_host(const struct disruption_scope *scope, const struct reply *instance)
 {
     struct address address;
     const char *text = reply_field_text(instance, "address", "");
-    if (reply_field_text(instance, "file", NULL) == NULL || address_parse(text, &address, NULL) != 0)
+    if (address_parse(text, &address, NULL) != 0)
         return false;
-    if (host_is_loopback(text))
-        return host_is_loopback(strrchr(scope->host, '@') + 1);
+    if (host_is_loopback(text)) /* Every host has that address, but a file is on the server's. */
+        return reply_field_text(instance, "file", NULL) != NULL && host_is_loopback(strrchr(scope->host, '@') + 1);
 
     const struct ip_endpoint at = ip_endpoint_of(!address.has_v4, address.has_v4 ? address.v4 : address.v6, 1);
     return (address.has_v4 || address.has_v6) && socket_address_is_own(&at);
@@ -167,14 +172,17 @@ static void await_one_of(struct assessment *a, struct instance_subset candidates
 {
     const struct reply *example = NULL;
     for (size_t i = 0; i < candidates.n; i++) {
-        if (confirm_working(a, candidates.items[i]))
+        bool is_trusted = !a->scope->is_wary || is_settled(candidates.items[i]);
+        if (is_trusted && confirm_working(a, candidates.items[i]))
             return;
         if (example == NULL || is_up(candidates.items[i]))
             example = candidates.items[i];
     }
     if (example == NULL)
         return;
-    if (is_up(example))
+    if (is_up(example) && a->scope->is_wary && !is_settled(example))
+        add_awaited(a, id_of(example), "it has only just registered");
+    else if (is_up(example))
         add_awaited(a, id_of(example), "no probe has passed since its drain");
     else
         add_awaited(a, id_of(example),
@@ -302,13 +310,13 @@ static int assess_service(struct assessment *a, const char **ids, size_t n)
     qsort(ids, n, sizeof(*ids), cstr_compare_items);
     struct instance_subset targets = {.items = xcalloc(listing.n + 1, sizeof(*targets.items))};
     struct instance_subset others = {.items = xcalloc(listing.n + 1, sizeof(*others.items))};
-    bool selects_files = a->scope->is_self && a->scope->service != NULL;
+    bool selects_by_address = a->scope->is_self && a->scope->service != NULL;
     size_t n_earlier = a->out->n_targets;
     for (size_t i = 0; i < listing.n; i++) {
         const struct reply *instance = &listing.items[i];
         const char *id = id_of(instance);
         if (bsearch(&id, ids, n, sizeof(*ids), cstr_compare_items) != NULL ||
-            (selects_files && disruption_is_own_file_instance(a->scope, instance))) {
+            (selects_by_address && disruption_is_on_this_host(a->scope, instance))) {
             add_target(a, instance);
             bool is_restarting = reply_field_is_true(instance, "stopping");
             if (a->question != DISRUPTION_IS_RELEASED || !is_drained(instance) || is_restarting)
@@ -343,8 +351,7 @@ static const char *service_of(const struct reply *item)
 static bool has_settled_instance(const struct reply *listing, const char *service)
 {
     for (size_t i = 0; i < listing->n; i++)
-        if (label_equal(service_of(&listing->items[i]), service) &&
-            reply_field_number(&listing->items[i], "registered_ms", 0) >= SETTLE_MS)
+        if (label_equal(service_of(&listing->items[i]), service) && is_settled(&listing->items[i]))
             return true;
     return false;
 }

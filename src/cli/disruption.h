@@ -18,6 +18,7 @@ struct disruption_scope {
     bool is_self;             /* The host is this one. */
     const char *excepted[DISRUPTION_EXCEPTED_MAX]; /* services to disregard */
     size_t n_excepted;
+    bool is_wary;      /* A drain has been undone, so a new instance may be in a crash loop, and must settle. */
     uint64_t start_ms; /* the clock_mono_ms at which the command began */
 };
 
@@ -52,9 +53,8 @@ int disruption_assess(struct cli *cli, const struct disruption_scope *scope, enu
  * count as they were `before`. If that is empty, nothing is awaited. */
 int disruption_reassess(struct cli *cli, const struct disruption_scope *scope, const struct disruption *before,
                         struct disruption *out);
-/* Returns whether an item of a listing comes from a server's service file, and has an address of this host. It belongs
- * to no token, so the host `scope` does not select it. */
-bool disruption_is_own_file_instance(const struct disruption_scope *scope, const struct reply *instance);
+/* Returns whether an item of a listing has an address of this host, whichever token or file it comes from. */
+bool disruption_is_on_this_host(const struct disruption_scope *scope, const struct reply *instance);
 void disruption_fini(struct disruption *d);
 
 #endif

@@ -186,7 +186,20 @@ static int find_targets(struct cli *cli, struct drain_request *request)
     return can_list ? CLI_OK : ask_own_host(cli, request->own_host);
 }
 
-static int verify_no_files_at(struct cli *cli, const struct disruption_scope *scope, const struct sockaddr *address)
+static bool is_accounted_for(const struct disruption_scope *scope, const struct disruption *d, const char *service,
+                             const char *id)
+{
+    for (size_t i = 0; i < scope->n_excepted; i++)
+        if (label_equal(scope->excepted[i], service))
+            return true;
+    for (size_t i = 0; i < d->n_targets; i++)
+        if (label_equal(d->targets[i].service, service) && label_equal(d->targets[i].id, id))
+            return true;
+    return false;
+}
+
+static int verify_address_is_covered(struct cli *cli, const struct disruption_scope *scope, const struct disruption *d,
+                                     const struct sockaddr *address)
 {
     char text[IP_ADDRESS_TEXT_MAX];
     struct reply listing;
@@ -194,19 +207,22 @@ static int verify_no_files_at(struct cli *cli, const struct disruption_scope *sc
     cli_fetch_optional(cli, "HOST", inet_ntop(address->sa_family, at.address, text, sizeof(text)), &listing);
 
     int status = CLI_OK;
-    for (size_t i = 0; i < listing.n && status == CLI_OK; i++)
-        if (disruption_is_own_file_instance(scope, &listing.items[i]) &&
-            reply_field_is_true(&listing.items[i], "served"))
+    for (size_t i = 0; i < listing.n && status == CLI_OK; i++) {
+        const struct reply *instance = &listing.items[i];
+        const char *service = reply_field_text(instance, "service", "");
+        bool is_served_here = reply_field_is_true(instance, "served") && disruption_is_on_this_host(scope, instance);
+        if (is_served_here && !is_accounted_for(scope, d, service, reply_field_text(instance, "id", "")))
             status = cli_fail(CLI_REFUSED,
-                              "--self does not cover the service files that the server reads; use --host %s, or add "
-                              "--only SERVICE",
-                              text);
+                              "--self does not cover %s, which this token has not registered; use --host %s, or add "
+                              "--only %s or --except %s",
+                              service, text, service, service);
+    }
     reply_fini(&listing);
     return status;
 }
 
-/* Fails if an instance of this host would stay in DNS during --self. */
-static int verify_no_files(struct cli *cli, const struct disruption_scope *scope)
+/* Fails if an instance at an address of this host would stay in DNS, because it is not among the targets in `d`. */
+static int verify_host_is_covered(struct cli *cli, const struct disruption_scope *scope, const struct disruption *d)
 {
     struct ifaddrs *all;
     if (getifaddrs(&all) != 0)
@@ -215,7 +231,7 @@ static int verify_no_files(struct cli *cli, const struct disruption_scope *scope
     int status = CLI_OK;
     for (const struct ifaddrs *a = all; a != NULL && status == CLI_OK; a = a->ifa_next)
         if (a->ifa_addr != NULL && (a->ifa_addr->sa_family == AF_INET || a->ifa_addr->sa_family == AF_INET6))
-            status = verify_no_files_at(cli, scope, a->ifa_addr);
+            status = verify_address_is_covered(cli, scope, d, a->ifa_addr);
     freeifaddrs(all);
     return status;
 }
@@ -515,16 +531,19 @@ static int drain_when_spared(struct cli *cli, struct drain_request *request)
 {
     struct backoff jitter = backoff_new();
     bool is_done = false;
-    int status = request->is_self && request->only == NULL ? verify_no_files(cli, &request->scope) : CLI_OK;
+    int status = CLI_OK;
 
     while (status == CLI_OK && !is_done) {
         struct disruption d;
         /* Hosts that start together would otherwise empty a name for a moment, and collide again. */
         (void)poll(NULL, 0, (int)rng_below(&jitter.rng, POLL_MS));
         status = await_services(cli, request, DISRUPTION_MAY_DRAIN, &d);
+        if (status == CLI_OK && request->is_self && request->only == NULL)
+            status = verify_host_is_covered(cli, &request->scope, &d);
         if (status == CLI_OK)
             status = try_drain(cli, request, &d, &is_done);
         disruption_fini(&d);
+        request->scope.is_wary = true;
     }
     return status;
 }
@@ -542,7 +561,9 @@ static int release_and_await(struct cli *cli, struct drain_request *request)
     print_result(cli, request, result, true);
 
     status = await_services(cli, request, DISRUPTION_IS_RELEASED, &d);
-    if (status == CLI_OK && !cli->is_json && d.released.len > 0)
+    if (status == CLI_OK && request->only != NULL && d.n_undrained == 0)
+        status = cli_fail(CLI_REFUSED, "still out of service, because the host is drained too");
+    else if (status == CLI_OK && !cli->is_json && d.released.len > 0)
         printf("back in service: %s\n", buf_cstr(&d.released));
     else if (status == CLI_OK && d.n_undrained == 0)
         print_success(cli, "still out of service, because of another drain");

@@ -90,6 +90,16 @@ def test_waiting_needs_no_further_rights(site):
     assert "back in service" in site.cli(A, "app", *words, "--off").stdout
 
 
+def test_waiting_does_not_overlook_another_token_on_the_host(site):
+    for host in A, B:
+        site.cli(SERVER, "admin", "register", "web", host, 1, "--ttl", 0)
+    words = ("drain", "--self", "--wait", "--max-wait", 0)
+    assert f"use --host {A}" in site.cli(A, "app", *words, check=False).stderr
+    site.cli(A, "app", *words, "--except", "web")
+    site.cli(A, "app", *words, "--only", "web")
+    assert "it is the last one" in site.cli(B, "app", *words, "--only", "web", check=False).stderr
+
+
 def on_machine(directory, digit):
     """Returns a wrapper command under which the machine ID consists of this digit, or is empty."""
     path = directory / f"machine-{digit}"

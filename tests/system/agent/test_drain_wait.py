@@ -197,6 +197,18 @@ def test_it_undoes_only_its_own_drain_if_another_host_drains_too(server, only):
         assert drain.end() == 0 and json.loads(drain.stdout()) == {"safe_s": 5} and served(s, "web") == [TWO]
 
 
+def test_after_an_undo_it_does_not_trust_a_new_instance_at_once(server):
+    s = server()
+    one, two = register(s, "web", ONE), register(s, "web", TWO)
+    with CliProcess(s, "drain", "--wait", "web", one) as drain:
+        drain.wait_line("draining")
+        s.call("DEREGISTER", "web", two, "CRASHED")
+        drain.wait_error("undid the drain")
+        register(s, "web", TWO)
+        drain.wait_error("it has only just registered")
+        assert served(s, "web") == [ONE, TWO]
+
+
 def test_a_drain_that_existed_keeps_its_reason(server):
     s = server()
     register(s, "web", ONE)
@@ -217,6 +229,10 @@ def test_only_drains_the_instances_of_one_service(server):
     assert served(s, "web") == [TWO] and served(s, "redis") == [ONE]
     assert s.cli(*only, "--off", *NO_WAIT).stdout.splitlines()[-1] == "back in service: web"
     assert [i["state"] for i in listed(s, "web")] == ["passing"] * 3
+
+    s.call("HOST", ONE, "DRAIN")
+    assert s.cli(*only, "--off", *NO_WAIT, check=False).returncode == REFUSED
+    s.call("HOST", ONE, "OFF")
 
     s.cli(*only)
     assert served(s, "web") == [TWO]

@@ -123,7 +123,7 @@ def test_access_control(terminal, guide):
     guide.run("sudo rollcall token list")
     terminal.run("! rollcall --token-file shop.token register db 10.0.0.1 1")
     guide.run("sudo rollcall token revoke shop")
-    terminal.run("! rollcall --token-file shop.token ls && rollcall --token-file shop-2.token ls")
+    terminal.run("! rollcall --token-file shop.token ls && rollcall --token-file shop.2.token ls")
     guide.run("(umask 077")  # gives shop a new secret
     terminal.run("rollcall --token-file new.token register web 10.0.0.5 80 --id a --ttl 0")
     terminal.run('curl -f -X DELETE -H "X-Consul-Token: $(cat new.token)" 127.0.0.1:8500/v1/instances/web/a')
