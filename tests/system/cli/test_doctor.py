@@ -288,7 +288,10 @@ def test_service_without_a_served_instance(host):
     host.server.call("REGISTER", "sick", "10.77.0.98", 80, "TTL", 0)
     host.server.call("DRAIN", "sick", "10-77-0-98-80")
     _, found = host.doctor("sick")
-    assert found[-1]["message"] == "rollcalld has no address for sick.service.local: 1 registered, 0 served"
+    host.server.call("DEREGISTER", "sick", "10-77-0-98-80")
+    assert [f["message"] for f in found[-2:]] == [
+        "rollcalld has no address for sick.service.local: 1 registered, 0 served",
+        "all instances of sick are drained; see rollcall explain sick"]
 
 
 def test_trailing_dots_are_accepted(host):

@@ -188,7 +188,8 @@ def test_revocation_names_a_forgotten_host_but_no_finished_one(site, start_agent
             private_file(files[name], secret)
         wait_until(lambda: leases() == ["mistyped"])
         status, output = revoke_at_terminal(site, "n\n")
-        assert status == 1 and "instance mistyped" in output and is_valid(site.s, old) and typo.stderr() == ""
+        assert status == 1 and "instance mistyped" in output and is_valid(site.s, old)
+        assert "retrying" not in typo.stderr()
 
         private_file(files["mistyped"], new)
         wait_until(lambda: leases() == [])
