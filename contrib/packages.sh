@@ -15,7 +15,7 @@ packages_core="libcmocka-dev python3 python3-pytest python3-pytest-xdist python3
 packages_test="python3-etcd3 python3-gunicorn valgrind systemd dbus chromium chromium-driver openssh-client postgresql-client
     default-jdk-headless mold musl-tools git jq $(command -v npm >/dev/null || echo nodejs npm)"
 # tests/tree/lint, on Debian 12 only
-packages_lint="clang-format-14 flake8 shellcheck"
+packages_lint="clang clang-format-14 flake8 shellcheck"
 # Dependencies of the test program that uses the etcd Go client. It takes about 70 seconds to compile.
 packages_go="golang-go golang-etcd-server-dev"
 # The fuzzers and distcheck, in make check-release

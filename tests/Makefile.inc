@@ -72,6 +72,12 @@ check-agent: rollcalld rollcall rollcall-agent
 	ROLLCALL_TEST_PEERS="$(PEERS)" $(with_engines) $(srcdir)/tests/system/run -m engines -rP --show-capture=stdout \
 		$(srcdir)/tests/system/agent/engines
 
+# The warnings of clang, without a second build.
+.PHONY: check-clang
+check-clang: $(BUILT_SOURCES) config.h
+	find $(srcdir)/src $(srcdir)/contrib -name '*.c' -print0 | xargs -0 -n 50 clang -fsyntax-only -Werror \
+		$(DEFS) $(DEFAULT_INCLUDES) $(AM_CPPFLAGS) $(CPPFLAGS) $(AM_CFLAGS)
+
 # Compile checks against other C libraries. The old glibc is installed in SYSROOT unless it is already there.
 SYSROOT = $(abs_builddir)/sysroot
 EXTRA_DIST += tests/variants/libc

@@ -14,6 +14,10 @@ declare -A job_of # the background job that runs each step
 export ROLLCALL_SEED=${ROLLCALL_SEED:-$((RANDOM << 15 | RANDOM))}
 export ROLLCALL_TEST_TOOLS=${ROLLCALL_TEST_TOOLS:-$work/tools}
 mkdir -p "$TESTS_RETRIED"
+# Each step and test adds a line to this file as soon as it fails, and `report` prints those while it waits.
+export TESTS_FAILURES=$logs/failures
+: >"$TESTS_FAILURES"
+exec {failures_fd}<"$TESTS_FAILURES"
 # Compiling and linking take much of the CPU time of a full run.
 instrumented_cflags="-O1 -g1"
 fast_linker=LDFLAGS=-fuse-ld=mold
@@ -27,6 +31,7 @@ run() {
     TIMEFORMAT='%0R %0U %0S'
     { time { ("step_${1//-/_}") >"$logs/$1.log" 2>&1; }; } 2>"$logs/$1.ending"
     status=$?
+    [ $status -eq 0 ] || echo "the step $1; see $logs/$1.log" >>"$TESTS_FAILURES"
     read -r seconds user system < <(tail -n 1 "$logs/$1.ending")
     echo "$status $seconds $((user + system))" >"$logs/$1.ending" && mv "$logs/$1.ending" "$logs/$1.end"
 }
@@ -79,15 +84,22 @@ totals() {
     if [ "$3" -gt 0 ]; then echo "$1 passed, $2 failed, $3 skipped"; else echo "$1 passed, $2 failed"; fi
 }
 
+print_new_failures() {
+    while read -r -u "$failures_fd" failure; do printf '%-13s %4d s   %s\n' FAILED $SECONDS "${failure:0:300}"; done
+}
+
 # report NAME: waits for a step, then prints its totals and failures. Returns 0 if the step passed.
 report() {
     shown=$SECONDS
     until [ -e "$logs/$1.end" ] || ! kill -0 "${job_of[$1]}" 2>/dev/null; do
         sleep 0.5
+        print_new_failures
         [ $((SECONDS - shown)) -ge "$progress_seconds" ] || continue
         shown=$SECONDS
         printf '%-13s    ...   %s\n' "$1" "$(progress "$1")"
     done
+    print_new_failures
+
     status=1 seconds=0 cpu_seconds=0
     [ ! -e "$logs/$1.end" ] || read -r status seconds cpu_seconds <"$logs/$1.end"
     total="1 passed, 0 failed"

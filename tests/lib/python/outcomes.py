@@ -18,6 +18,8 @@ INVARIANT_PATHS = {"access", "cluster", "publish", "store", "sys", "test_backup.
 
 failures = []
 failed_attempts = []
+# See tests/runner/steps.sh. Workers and the programs under test must not inherit it.
+announcements = os.environ.pop("TESTS_FAILURES", None)
 
 
 def without_group(nodeid):
@@ -73,6 +75,11 @@ def pytest_runtest_makereport(item):
 def pytest_runtest_logreport(report):
     if report.failed:
         failures.append(report)
+    if report.failed and announcements:
+        crash = getattr(report.longrepr, "reprcrash", None)
+        reason = (crash.message if crash else report.longreprtext).partition("\n")[0]
+        with open(announcements, "a", encoding="utf-8") as file:
+            print(f"{without_group(report.nodeid)}: {reason}", file=file)
 
 
 pytest_collectreport = pytest_runtest_logreport

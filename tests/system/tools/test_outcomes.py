@@ -1,6 +1,7 @@
 """tests/runner/retry_once, tests/runner/summarize and the plugin outcomes.py, applied to small test suites."""
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -27,7 +28,7 @@ def run_with_retry(directory, source, *args, required=""):
     runner.parent.mkdir(parents=True)
     runner.symlink_to(sys.executable)
     env = {"PATH": os.environ["PATH"], "PYTHONPATH": os.pathsep.join(sys.path), "PYTHONDONTWRITEBYTECODE": "1",
-           "TESTS_RETRIED": directory, "ROLLCALL_TESTS_REQUIRED": required}
+           "TESTS_RETRIED": directory, "ROLLCALL_TESTS_REQUIRED": required, "TESTS_FAILURES": directory / "failures"}
     return subprocess.call([RETRY_ONCE, runner, "-m", "pytest", "-p", "outcomes", *args], cwd=directory, env=env)
 
 
@@ -39,6 +40,21 @@ def test_retry_repeats_the_seed_and_keeps_the_log(tmp_path):
         assert first == second
     (log,) = tmp_path.glob("run.*")
     assert "2 failed" in log.read_text()
+
+
+def test_failure_is_announced_before_the_run_ends(tmp_path):
+    source = """
+import waiting
+@pytest.mark.invariant
+def test_a(): assert False, "the reason"
+def test_b(): waiting.wait_until(lambda: os.path.exists("failures"))"""
+    assert run_with_retry(tmp_path, source, "-n1") == 1
+    assert (tmp_path / "failures").read_text() == "test_sample.py::test_a: AssertionError: the reason\n"
+
+    for status in 0, 77, 3:
+        env = {"TESTS_FAILURES": tmp_path / "programs"}
+        assert subprocess.call([RETRY_ONCE, "/bin/sh", "-c", f"exit {status}"], env=env) == status
+    assert re.fullmatch(r"/bin/sh \(status 3\).*\n", (tmp_path / "programs").read_text())
 
 
 @pytest.mark.parametrize("directory, marker", [("http", "@pytest.mark.invariant"), ("store", "")])
