@@ -263,6 +263,7 @@ static int derive_registered(const struct local_instance *i, const struct agent_
     struct spec_parts p = {.host = host,
                            .checks = arena_alloc(arena, (d->n_checks + 1U) * sizeof(*p.checks)),
                            .meta = arena_alloc(arena, d->n_meta * sizeof(*p.meta))};
+
     for (size_t k = 0; k < d->n_checks; k++) {
         const char *text = d->more->checks[k].text;
         if (local_runs_check(i, k)) {
@@ -274,6 +275,7 @@ static int derive_registered(const struct local_instance *i, const struct agent_
     }
     if (i->stated.has_health)
         p.checks[p.n_checks++] = CHECK_OF_CONTAINER;
+
     write_id(d->id, host->suffix, p.id);
     write_source(&i->stated, host->name, p.source);
     CSTR_COPY_UNTIL(p.host_address, host->address, ",");
@@ -310,6 +312,7 @@ int local_derive(struct local_instance *i, const struct agent_host *host, struct
     bool is_trial = host->address[0] == '\0';
     if (is_trial)
         host = &stand_in;
+
     struct instance_spec *registered = NULL;
     struct instance_spec *probed = NULL;
     struct arena arena = {0};
@@ -322,6 +325,7 @@ int local_derive(struct local_instance *i, const struct agent_host *host, struct
         spec_unref(probed);
         return rc;
     }
+
     spec_unref(i->registered);
     spec_unref(i->probed);
     i->registered = registered;

@@ -199,11 +199,13 @@ struct api_state api_read_state(const json_t *container)
         .stop_signal = read_signal(object_text(config, "StopSignal")),
         .stop_timeout_s = read_stop_timeout(json_object_get(config, "StopTimeout")),
     };
+
     /* State.Running is true while Docker waits to restart a container, and false while Podman stops one. */
     out.is_running = strcmp(status, "running") == 0 || out.is_paused || out.is_stopping;
     out.is_waiting = strcmp(status, "created") == 0 && out.exit_status == 0;
     if (out.stop_signal == 0)
         out.stop_signal = API_SIGTERM;
+
     read_health(state, &out);
     if (out.health != CHECK_NONE)
         out.verdict_s = read_verdict_time(json_object_get(config, "Healthcheck"));

@@ -175,12 +175,14 @@ static void choose_port(const struct translation_input *in, const struct labels 
         c->ports[c->n++].inner = l->port.number;
         return;
     }
+
     uint32_t best = next_own_rank(in, l, 0);
     c->is_borrowed = best == UINT32_MAX;
     if (c->is_borrowed)
         best = next_rank(object_child(in->provider, "NetworkSettings", "Ports"), in->provider, l, 0);
     if (best == UINT32_MAX)
         return;
+
     uint32_t rank = best;
     while (c->n < PORT_CHOICES_MAX && (rank & ~PORT_NUMBER) == (best & ~PORT_NUMBER)) {
         uint16_t number = rank & PORT_NUMBER;
@@ -189,6 +191,7 @@ static void choose_port(const struct translation_input *in, const struct labels 
         c->ports[c->n++].inner = number;
         rank = next_own_rank(in, l, rank);
     }
+
     ep->inner = (struct container_port){.number = c->ports[c->main].inner, .is_udp = (best & PORT_UDP) != 0};
     c->is_optional = (best & PORT_UNPUBLISHED) != 0 && l->n_ports == 0 && l->n_checks == 0;
 }
@@ -478,9 +481,11 @@ int endpoint_choose(const struct translation_input *in, const struct labels *l, 
     const struct agent_location *agent = &in->agent;
     *out = (struct endpoint){0};
     choose_port(in, l, out);
+
     bool has_lost_provider = api_network_provider(in->container) != NULL && !api_read_state(provider).is_running;
     if (has_lost_provider)
         return err_set(e, ERR_BADARG, "the container whose network it has joined does not run; restart both");
+
     int rc;
     if (api_uses_host_network(provider))
         rc = choose_on_host_network(l, agent, out, e);
@@ -488,16 +493,19 @@ int endpoint_choose(const struct translation_input *in, const struct labels *l, 
         rc = choose_on_own_network(provider, l, agent, out, warnings, e);
     if (has_explicit_address(l))
         CSTR_COPY(out->address, l->address);
+
     size_t len = strlen(out->probe_address);
     bool is_own_pair = strncmp(out->address, out->probe_address, len) == 0 && out->address[len] == ',';
     if (is_own_pair && !has_explicit_address(l))
         CSTR_COPY(out->probe_ipv6, out->address + len + 1);
+
     bool has_host_address = rc == 0 && strcmp(out->address, SOURCE_HOST_ADDRESS) == 0;
     if (has_host_address && agent->is_address_chosen && host_is_loopback(agent->host_address))
         buf_printf(warnings,
                    "the host's address is %s, which other hosts and containers cannot reach; give the agent "
                    "--address, or address under [agent] in client.conf\n",
                    agent->host_address);
+
     struct port_choices *c = &out->choices;
     if (out->inner.is_udp || reach_port(out, in, out->inner) == 0)
         *c = (struct port_choices){0};

@@ -256,12 +256,14 @@ static int read_own(json_t *labels, const json_t *inherited, struct labels *out,
                            shown_len(key), key);
             continue;
         }
+
         const struct label_row *row = find_row(key + strlen(PREFIX));
         if (row == NULL) {
             if (n_warnings++ < WARNINGS_MAX)
                 warn_unknown(key, warnings);
             continue;
         }
+
         (*n_own)++;
         int rc = row->read(out, key, json_string_value(value), e);
         if (rc != 0)

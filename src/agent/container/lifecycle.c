@@ -93,6 +93,7 @@ bool lifecycle_inspected(struct container_lifecycle *l, const struct api_state *
         };
         drain_if_signaled(l);
     }
+
     if (state->provider_restarted_s != l->state.provider_restarted_s)
         l->port = PORT_UNKNOWN;
     l->state = *state;
@@ -250,6 +251,7 @@ struct lifecycle_verdict lifecycle_verdict(const struct container_lifecycle *l)
         v.omits_ipv4 = l->addresses.ipv4 == PORT_CLOSED && l->addresses.ipv6 == PORT_OPEN;
         v.omits_ipv6 = l->addresses.ipv6 == PORT_CLOSED && l->addresses.ipv4 == PORT_OPEN;
     }
+
     if (l->state.is_paused) {
         v.output = "the container is paused";
     } else if (awaits_probe(l)) {

@@ -146,6 +146,7 @@ static int start_sources(struct agent *a, struct err *e)
         log_event(LOG_LEVEL_WARN, "services_dir_missing", "path", a->options.services, "impact",
                   "there are no service files until the directory is created", NULL);
     a->directory = directory_start(a->loop, a->inventory, &files);
+
     if (a->options.has_no_engine)
         return 0;
     const struct containers_options engines = {.engines = (const char *const *)a->options.engines,
@@ -219,28 +220,34 @@ static int serve(struct agent *a)
                                      .on_facts = on_facts,
                                      .arg = a};
     struct err e;
+
     raise_file_limit();
     log_unblock_stderr();
     watch_signal(a, &a->on_term, SIGTERM);
     watch_signal(a, &a->on_int, SIGINT);
     watch_signal(a, &a->on_hup, SIGHUP);
+
     log_event(LOG_LEVEL_INFO, "ready", "version", PACKAGE_VERSION, "services", a->options.services, "server",
               a->cli.client.server, NULL);
     if (uplink_start(&o, &a->uplink, &e) != 0)
         return cli_fail(CLI_REFUSED, "%s", e.text);
+
     ev_prepare_init(&a->before_wait, before_wait);
     a->before_wait.data = a;
     ev_prepare_start(a->loop, &a->before_wait);
     a->resolver_check = (struct resolver_check){.on_result = on_lookup, .arg = a};
     resolver_check_start(&a->resolver_check, a->loop);
+
     sd_notify_send("READY=1"); /* A server that is down must not delay the host's boot. */
     ev_run(a->loop, 0);
+
     resolver_check_stop(&a->resolver_check);
     sd_notify_send("STOPPING=1");
     if (a->failure.code != 0) {
         uplink_stop(a->uplink, false);
         return cli_fail(CLI_REFUSED, "%s", a->failure.text);
     }
+
     log_event(LOG_LEVEL_INFO, "stopping", "instances", a->must_leave ? "to be deregistered" : "kept for a restart",
               NULL);
     uplink_stop(a->uplink, a->must_leave);

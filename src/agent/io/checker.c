@@ -97,8 +97,10 @@ static int choose_script_user(struct checker *c, const struct agent_options *o, 
         c->script_refusal = "there is no user " SCRIPT_USER_DEFAULT "; set --script-user";
         return 0;
     }
+
     if (pw == NULL)
         return err_set(e, ERR_BADARG, "--script-user: unknown user \"%.64s\"", o->script_user);
+
     CSTR_COPY(c->script_user, pw->pw_name);
     if (!is_root && pw->pw_uid == geteuid())
         return 0;
@@ -107,6 +109,7 @@ static int choose_script_user(struct checker *c, const struct agent_options *o, 
     if (pw->pw_uid == 0 || pw->pw_gid == 0)
         return err_set(e, ERR_BADARG, "--script-user: \"%.64s\" has the user or group ID 0; name an unprivileged user",
                        pw->pw_name);
+
     c->script.switches_user = true;
     c->script.uid = pw->pw_uid;
     c->script.gid = pw->pw_gid;

@@ -224,15 +224,18 @@ static int load(struct directory *d, struct agent_file *file, const char *dir, c
     o.rejects_hcl = d->options.is_dry_run && !has_json_version(dir, f->name);
     struct service_file content;
     struct buf warnings = {0};
+
     if (f->text == NULL) {
         *e = f->error;
         return e->code;
     }
+
     uint64_t hash = hash_bytes(f->text, f->len, 0);
     if (file->has_content && hash == file->text_hash) {
         set_refused(file, (struct service_file){.n = 0});
         return verify_commands(d, dir, f, &file->content, e);
     }
+
     int rc = service_file_parse(f->text, f->len, &o, &content, &warnings, e);
     if (rc == ERR_NOMEM) /* from jansson; the file must not count as invalid */
         exit_out_of_memory();
@@ -241,6 +244,7 @@ static int load(struct directory *d, struct agent_file *file, const char *dir, c
     bool is_parsed = rc == 0;
     if (is_parsed)
         rc = verify_commands(d, dir, f, &content, e);
+
     if (rc == 0) {
         set_refused(file, (struct service_file){.n = 0});
         log_warnings(&warnings);
@@ -258,6 +262,7 @@ static int load(struct directory *d, struct agent_file *file, const char *dir, c
         services_file_conceal(f, e);
         service_file_fini(&content);
     }
+
     buf_fini(&warnings);
     return rc;
 }
@@ -333,6 +338,7 @@ static void apply(struct directory *d, struct agent_file *file)
     } else {
         rc = put(d, file, &e);
     }
+
     if (rc != 0)
         report(&file->problem_hash, e.text,
                rc == ERR_BLOCKED ? "the rest of the file is applied" : "the file is not applied");
@@ -412,8 +418,10 @@ static void scan(void *self)
     struct directory *d = self;
     struct err e;
     size_t n_left_before = d->n_left;
+
     services_watch_set(d->watch, d->options.path);
     find_server_files(d);
+
     MAP_FOR_EACH (struct agent_file, file, &d->files, node)
         file->is_present = false;
     buf_reset(&d->found);
@@ -424,14 +432,17 @@ static void scan(void *self)
         services_watch_retry(d->watch);
         return;
     }
+
     apply_all(d);
     d->problem_hash = 0;
+
     MAP_FOR_EACH_SAFE (struct agent_file, file, &d->files, node) {
         if (file->is_present)
             continue;
         remove_copy(d, file->name);
         free_file(d, file);
     }
+
     log_sharing(d, n_left_before);
 }
 

@@ -117,8 +117,10 @@ int identity_lock(struct identity_lock *lock, struct ev_loop *loop, uint64_t ide
     uint64_t key = hash_text(address, identity);
     if (key == lock->key)
         return 0;
+
     identity_unlock(lock, loop);
     lock->key = key;
+
     int fd = open_socket(key, true);
     for (unsigned n = 0; fd == -EADDRINUSE && n < LOCK_ATTEMPTS; n++) {
         (void)poll(NULL, 0, LOCK_RETRY_MS);
@@ -134,6 +136,7 @@ int identity_lock(struct identity_lock *lock, struct ev_loop *loop, uint64_t ide
                   "a second agent with the same IDs could start", NULL);
         return 0;
     }
+
     ev_io_init(&lock->listener, on_connection, fd, EV_READ);
     ev_io_start(loop, &lock->listener);
     return 0;

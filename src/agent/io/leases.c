@@ -310,15 +310,18 @@ static size_t encode_reports(struct lease_client *c, struct lease *lease, bool o
             continue;
         if (withhold_from_older_server(c, &stated, &a->withholding[k]))
             continue;
+
         bool has_result = a->has_result[k] || a->item->spec->more->checks[k].initial != CHECK_NONE;
         if (stated.status == CHECK_CRITICAL && a->item->is_starting && !has_result)
             continue;
         a->has_result[k] = true;
+
         char position[sizeof("65535")];
         *decimal_put(position, (uint16_t)(k + 1)) = '\0';
         stated.check = position;
         if (client_may_use(&c->client, FEATURE_PASSED))
             stated.passed_age_ms = check_passed_age_ms(a->item->reports[k].passed_ms, clock_mono_ms());
+
         struct report_command command;
         size_t argc = report_command_init(&command, a->service, a->lease.id, &stated);
         client_encode(requests, command.argv, argc);
@@ -353,6 +356,7 @@ static enum lease_goal update_wanted(const struct leases *l, struct agent_lease 
     /* The server's results are old, and a renewal would end the RENEW_TIMEOUT that overrules them. */
     if (a->is_suspect && a->item->awaits_result)
         return LEASE_IDLE;
+
     if (a->spec == NULL || !spec_equal(a->spec, a->item->spec)) {
         if (a->spec != NULL && !spec_same_checks(a->spec, a->item->spec))
             assume_results(a);
@@ -362,12 +366,14 @@ static enum lease_goal update_wanted(const struct leases *l, struct agent_lease 
         a->lease.renew_timeout_s = attribute_number(a->spec, ATTRIBUTE_RENEW_TIMEOUT);
         start_port_check(l, a);
     }
+
     if (!spec_request_fits(a->spec) || a->spec->n_checks > LEASE_REPORTS_MAX) {
         refuse(a, "too many tags, metadata entries, ports and checks");
         return LEASE_IDLE;
     }
     if (!a->lease.has_failed)
         a->refusal_hash = 0;
+
     uint64_t reports_hash = hash_reports(a->item);
     a->lease.has_new_reports |= reports_hash != a->reports_hash;
     a->reports_hash = reports_hash;

@@ -212,16 +212,19 @@ static int report_host(struct uplink *u, struct err *e)
     bool has_changed = lookup != u->reported || has_invalid_file != u->has_reported_invalid_file;
     if (u->options.host_name == NULL || (!has_changed && clock_mono_ms() < u->report_ms))
         return 0;
+
     u->reported = lookup;
     u->has_reported_invalid_file = has_invalid_file;
     u->report_ms = clock_mono_ms() + REPORT_MS;
     if (!client_may_use(c, FEATURE_HOST_REPORTS))
         return 0;
+
     char address[NODE_NAME_MAX + 1];
     CSTR_COPY_UNTIL(address, u->facts.own.text, ",");
     const char *const argv[] = {"HOSTINFO",      u->leases.manifest->suffix, u->options.host_name, address,
                                 PACKAGE_VERSION, lookup_state_name(lookup),  "INVALIDFILE"};
     bool has_flag = has_invalid_file && client_may_use(c, FEATURE_INVALID_FILE);
+
     struct reply r;
     int rc = client_call(c, argv, has_flag ? ARRAY_LEN(argv) : ARRAY_LEN(argv) - 1, &r, e);
     if (rc != 0)
@@ -260,6 +263,7 @@ static int step(struct uplink *u, struct err *e)
     int rc = lease_client_tend(u->server, e);
     if (rc != 0)
         return rc;
+
     uint64_t now_ms = clock_mono_ms();
     bool is_connected = c->fd >= 0;
     if (!is_connected && now_ms < u->server->due_ms)
@@ -273,8 +277,10 @@ static int step(struct uplink *u, struct err *e)
             client_failover(c);
         return rc;
     }
+
     publish_facts(u);
     take_manifest(u); /* Connecting may have taken seconds, and the old results must not be reported. */
+
     bool is_renewal = clock_mono_ms() >= u->server->due_ms;
     if (!has_current_manifest(u) || (!is_renewal && !u->has_news))
         return 0;
@@ -402,13 +408,16 @@ int uplink_start(const struct uplink_options *o, struct uplink **out, struct err
     leases_init(&u->leases, o->settings, o->client_options);
     u->leases.state_path = o->state_path;
     u->server = &u->leases.client;
+
     pthread_mutex_init(&u->lock, NULL);
     ev_async_init(&u->facts_changed, on_facts_changed);
     u->facts_changed.data = u;
     ev_async_start(o->loop, &u->facts_changed);
+
     u->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     u->stop_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     u->server->options.interrupt_fd = u->stop_fd;
+
     int error;
     if (u->wake_fd < 0 || u->stop_fd < 0)
         error = errno;
@@ -418,6 +427,7 @@ int uplink_start(const struct uplink_options *o, struct uplink **out, struct err
         uplink_free(u);
         return err_set(e, ERR_IO, "cannot start a thread: %s", strerror(error));
     }
+
     *out = u;
     return 0;
 }

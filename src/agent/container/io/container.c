@@ -123,12 +123,14 @@ static void put(struct container *c, struct lifecycle_verdict verdict, const cha
     /* Without a result, a registration would renew whatever an earlier agent has reported. */
     if (t->spec == NULL || verdict.health == CHECK_NONE)
         return;
+
     char origin[sizeof(SOURCE_CONTAINER) + CONTAINER_NAME_MAX + REMARK_SIZE];
     snprintf(origin, sizeof(origin), SOURCE_CONTAINER "%s%s", c->name, remark);
     const char *address = verdict.omits_ipv4 ? t->probe_ipv6 : t->probe_address;
     struct instance_spec *narrowed = NULL;
     if (verdict.omits_ipv4 || verdict.omits_ipv6)
         must(spec_with_address(t->spec, address, &narrowed) == 0);
+
     const struct source_instance instance = {
         .service = t->service,
         .spec = narrowed != NULL ? narrowed : t->spec,
@@ -149,6 +151,7 @@ static void put(struct container *c, struct lifecycle_verdict verdict, const cha
         warn_of_conflicts(c);
         c->is_put = true;
     }
+
     spec_unref(narrowed);
     c->is_unseen = false;
     settle(c);
@@ -268,10 +271,12 @@ static void end_choice(struct container *c, enum port_state result)
     bool is_main = c->probed_choice == choices->main;
     if (!is_main && (result != PORT_OPEN || c->engine->state != ENGINE_UP))
         result = PORT_CLOSED;
+
     if (result == PORT_CLOSED && c->probed_choice + 1 < count_choices(c)) {
         start_probe(c, c->probed_choice + 1);
         return;
     }
+
     if (result == PORT_OPEN) {
         c->open_port = choices->ports[c->probed_choice].inner;
         note_server(c);
@@ -282,13 +287,16 @@ static void end_choice(struct container *c, enum port_state result)
         lifecycle_probed(&c->lifecycle, PORT_UNKNOWN, clock_mono_ms());
         return;
     }
+
     if (c->probed_choice < choices->main)
         result = PORT_UNKNOWN;
     lifecycle_probed(&c->lifecycle, result, clock_mono_ms());
+
     if (c->lifecycle.port == PORT_UNREACHABLE && c->state.health == CHECK_NONE && c->state.provider_restarted_s == 0)
         log_event(LOG_LEVEL_WARN, "container_unreachable", "container", c->name, "address",
                   c->translation.probe_address, "impact", "it is served, although its port may not be open yet", "fix",
                   "give it a HEALTHCHECK, or connect the agent to its network", NULL);
+
     settle(c);
     refresh(c);
 }
@@ -302,10 +310,12 @@ static void on_probed(struct port_probe *probe, enum port_state result)
         end_choice(c, result);
         return;
     }
+
     if (c->probes_ipv6)
         c->results.ipv6 = result;
     else
         c->results.ipv4 = result;
+
     bool is_main = c->probed_choice == c->translation.choices.main;
     struct dual_stack known = dual_stack_update(l->addresses, c->results);
     if (c->is_second_probe) {
@@ -314,11 +324,13 @@ static void on_probed(struct port_probe *probe, enum port_state result)
         end_choice(c, c->results.ipv6 == PORT_OPEN ? PORT_OPEN : c->results.ipv4);
         return;
     }
+
     bool has_news = known.ipv4 != l->addresses.ipv4 || known.ipv6 != l->addresses.ipv6;
     if (is_main && !has_news && !doubts_main(c)) { /* The application is spared a needless connection. */
         end_choice(c, PORT_UNKNOWN);
         return;
     }
+
     c->is_second_probe = true;
     c->probes_ipv6 = !c->probes_ipv6;
     probe_address(c);
@@ -390,6 +402,7 @@ static void translate(struct container *c, const struct inspection *i)
                   .networks = t->own_networks,
                   .routable = i->routable},
     };
+
     struct buf warnings = {0};
     struct err e;
     spec_unref(c->translation.spec);
@@ -408,6 +421,7 @@ static void apply_running(struct container *c, const struct inspection *i)
     }
     if (i->provider != NULL)
         c->state.provider_restarted_s = api_provider_restarted_s(i->container, i->provider);
+
     translate(c, i);
     const struct translation *t = &c->translation;
     if (t->spec == NULL) {
@@ -416,12 +430,14 @@ static void apply_running(struct container *c, const struct inspection *i)
         settle(c);
         return;
     }
+
     /* A restarted provider may itself listen on a borrowed port, and Docker always replaces the namespace. */
     bool is_port_lost = c->state.provider_restarted_s != 0 && t->choices.is_borrowed && !c->engine->version.is_podman;
     if (lifecycle_inspected(&c->lifecycle, &c->state, t->choices.n > 0 && !is_port_lost, c->inspected_ms)) {
         withdraw(c);
         port_probe_cancel(&c->probe);
     }
+
     c->lifecycle.has_other_ports = t->choices.n > 1;
     c->lifecycle.has_better_port = t->choices.main > 0;
     c->lifecycle.is_dual_stack = t->probe_ipv6[0] != '\0' && t->choices.n > 0;
@@ -435,18 +451,21 @@ static bool apply(struct container *c, const struct inspection *i)
     json_t *labels = object_child(i->container, "Config", "Labels");
     if (!labels_are_relevant(labels, c->table->options.compose) && !registrator_is_used(i->container))
         return false;
+
     c->inspected_ms = clock_mono_ms();
     c->retry_ms = 0;
     if (c->state.is_running) {
         apply_running(c, i);
         return true;
     }
+
     if (c->is_unseen && i->may_have_crashed)
         translate(c, i);
     if (c->is_unseen && c->state.is_waiting) { /* No event reports a failed start, but each listing inspects it. */
         settle(c);
         return true;
     }
+
     if (c->state.is_removing && !c->state.is_auto_removed)
         end_run(c);
     else
@@ -572,6 +591,7 @@ void container_handle_event(struct container *c, const struct api_event *event)
         arm_timer(c);
         return;
     }
+
     if (event->action == API_CREATED || event->action == API_STARTED) {
         bool is_replayed = clock_mono_ms() - time_of(event) > EVENT_DELAY_MAX_MS;
         c->is_unseen = !c->is_put && !is_replayed;
@@ -584,6 +604,7 @@ void container_handle_event(struct container *c, const struct api_event *event)
             end_exited_run(c);
         c->has_exited = true;
     }
+
     c->summary_hash = 0;
     container_request_inspection(c);
     refresh(c);
@@ -621,6 +642,7 @@ struct container *container_add(struct container_table *t, struct engine_link *e
         t->is_full = true;
         return NULL;
     }
+
     struct container *c = xcalloc(1, sizeof(*c));
     c->table = t;
     c->engine = engine;
@@ -630,6 +652,7 @@ struct container *container_add(struct container_table *t, struct engine_link *e
     ev_init(&c->timer, on_timer);
     list_init(&c->queue_link);
     list_init(&c->guest_link);
+
     map_insert(&t->by_id, &c->node, hash_id(id));
     t->n_unsettled++;
     container_request_inspection(c);

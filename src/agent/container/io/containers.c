@@ -169,9 +169,11 @@ static void on_summary(void *arg, struct engine_link *engine, const json_t *summ
     struct container_source *all = arg;
     detect_own_container(all, summary);
     compare_provider(all, engine, summary);
+
     const char *id = object_text(summary, "Id");
     bool is_known;
     struct container *c = claim(all, engine, id, &is_known);
+
     /* Only an inspection shows registrator's variables. The second listing does not delay the registrations. */
     bool inspects_all = engine->n_listings == (all->table.options.is_dry_run ? 1 : 2);
     bool is_relevant = labels_are_relevant(json_object_get(summary, "Labels"), all->table.options.compose);
@@ -179,6 +181,7 @@ static void on_summary(void *arg, struct engine_link *engine, const json_t *summ
         c = container_add(&all->table, engine, id);
     if (c == NULL)
         return;
+
     uint64_t hash = api_summary_hash(summary);
     /* An inspection that is under way will replace the state, and a second one would add to a slow engine's load. */
     bool is_contradicted = !c->is_inspecting && api_summary_contradicts(summary, &c->state);
@@ -287,6 +290,7 @@ static int add_engine(struct container_source *all, const char *socket, bool is_
         .on_not_healthy = on_not_healthy,
         .on_lost = on_lost,
     };
+
     bool is_required = all->table.options.is_dry_run && !is_optional;
     const struct engine_options o = {
         .loop = all->table.loop,
