@@ -167,6 +167,7 @@ static void put_json_string(struct buf *b, const char *s, size_t len, bool keeps
             buf_append(b, p + i, n);
             continue;
         }
+
         n = utf8_char_len(p + i, len - i);
         if (n == 0) {
             if (keeps_bytes)
@@ -176,6 +177,7 @@ static void put_json_string(struct buf *b, const char *s, size_t len, bool keeps
             n = 1;
             continue;
         }
+
         const char *escaped = json_escape(p + i, n, hex);
         if (escaped != NULL)
             buf_puts(b, escaped);

@@ -26,6 +26,7 @@ char *clock_format(uint64_t wall_us, enum clock_form form, char out[CLOCK_TEXT_M
                                      "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"};
     /* 1970-01-01 was a Thursday. */
     static const char weekdays[][4] = {"Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"};
+
     unsigned days = (unsigned)(wall_us / 1000000 / DAY_S);
     unsigned s = (unsigned)(wall_us / 1000000 % DAY_S);
     unsigned year = 1970 + days / DAYS_IN_400_YEARS * 400;
@@ -37,6 +38,7 @@ char *clock_format(uint64_t wall_us, enum clock_form form, char out[CLOCK_TEXT_M
         if (month == 0)
             year++;
     }
+
     char hms[sizeof("23:59:59")];
     snprintf(hms, sizeof(hms), "%02u:%02u:%02u", s / 3600 % 24, s / 60 % 60, s % 60);
     if (form == CLOCK_SHORT)

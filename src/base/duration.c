@@ -79,6 +79,7 @@ static const char *parse_component(const char *at, uint64_t *us)
         const char *name;
         uint64_t us;
     } units[] = {{"d", 86400000000}, {"h", 3600000000}, {"ms", 1000}, {"m", 60000000}, {"s", 1000000}, {"us", 1}};
+
     uint64_t whole = 0, scale = 1;
     size_t digits = 0;
     bool is_fraction = false;
@@ -96,6 +97,7 @@ static const char *parse_component(const char *at, uint64_t *us)
     }
     if (digits == 0)
         return NULL;
+
     for (size_t i = 0; i < ARRAY_LEN(units); i++) {
         size_t len = strlen(units[i].name);
         if (strncmp(at, units[i].name, len) == 0) {

@@ -152,6 +152,7 @@ void metrics_emit(struct metric_sink *sink, const struct metric_table *table, co
     sink->out = is_info ? &sink->sections[table->section] : sink->prometheus;
     if (is_info && sink->out->len == 0)
         buf_printf(sink->out, "# %c%s\r\n", toupper((unsigned char)title[0]), title + 1);
+
     if (values == NULL || sink->is_skipped[table->section])
         return;
     for (size_t i = 0; i < table->n_rows; i++) {
@@ -161,6 +162,7 @@ void metrics_emit(struct metric_sink *sink, const struct metric_table *table, co
         const char *name = is_info ? row->field : row->name;
         if (is_absent || name == NULL)
             continue;
+
         if (is_info)
             write_info_row(sink, row, member);
         else

@@ -180,6 +180,7 @@ struct wheel_entry *wheel_pop(struct wheel *w, uint64_t now_ms)
     if (now_ms > w->now_ms)
         w->now_ms = now_ms;
     uint64_t now_tick = w->now_ms / WHEEL_TICK_MS;
+
     while (list_is_empty(&w->due)) {
         struct slot_pos next;
         if (!cascade(w))
@@ -193,6 +194,7 @@ struct wheel_entry *wheel_pop(struct wheel *w, uint64_t now_ms)
         }
         enter_slot(w, &next);
     }
+
     struct wheel_entry *e = CONTAINER_OF(w->due.next, struct wheel_entry, link);
     must(e->deadline_ms <= w->now_ms);
     wheel_disarm(w, e);

@@ -455,9 +455,11 @@ bool log_admit(const char *key, const char *client)
 {
     if (log_get_level() == LOG_LEVEL_DEBUG)
         return true;
+
     uint64_t now_ms = clock_mono_ms();
     uint64_t hash = hash_text(client, hash_text(key, 0));
     struct log_budget *budget = &log_budgets[hash % BUDGETS];
+
     pthread_mutex_lock(&log_lock);
     uint64_t full_ms = MAX(budget->full_ms, now_ms) + BUDGET_LINE_MS;
     bool is_admitted = full_ms <= now_ms + BUDGET_LINES * BUDGET_LINE_MS;
@@ -469,6 +471,7 @@ bool log_admit(const char *key, const char *client)
     if (needs_notice)
         budget->next_notice_ms = now_ms + BUDGET_NOTICE_MS;
     pthread_mutex_unlock(&log_lock);
+
     if (needs_notice)
         log_event(LOG_LEVEL_WARN, "log_limited", key, client, "reason",
                   "too many events; some are not logged unless log_level is debug", NULL);

@@ -20,9 +20,11 @@ size_t nearest_distance(const char *a, const char *b)
     size_t len_a = strnlen(a, NEAREST_WORD_MAX + 1), len_b = strnlen(b, NEAREST_WORD_MAX + 1);
     if (len_a > NEAREST_WORD_MAX || len_b > NEAREST_WORD_MAX)
         return SIZE_MAX;
+
     size_t rows[3][NEAREST_WORD_MAX + 1]; /* rows[i % 3][j] is the distance between a[0..i) and b[0..j). */
     for (size_t j = 0; j <= len_b; j++)
         rows[0][j] = j;
+
     for (size_t i = 1; i <= len_a; i++) {
         size_t *row = rows[i % 3], *above = rows[(i + 2) % 3], *two_above = rows[(i + 1) % 3];
         row[0] = i;
@@ -36,6 +38,7 @@ size_t nearest_distance(const char *a, const char *b)
                 row[j] = MIN(row[j], two_above[j - 2] + 1);
         }
     }
+
     return rows[len_a % 3][len_b];
 }
 

@@ -68,6 +68,7 @@ int quote_read(const char *text, char *out)
         out[span] = '\0';
         return (int)span;
     }
+
     const char *end = text + span;
     const char *at = text + 1;
     int len = 0;
@@ -83,6 +84,7 @@ int quote_read(const char *text, char *out)
         len++;
     }
     out[len] = '\0';
+
     bool ends_with_quote = at + 1 == end;
     if (!ends_with_quote)
         return ERR_FORMAT;
