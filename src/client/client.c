@@ -474,10 +474,12 @@ static int race_run(struct race *r, struct client *c, struct err *e)
             return rc;
         if (rc == ERR_MORE)
             r->n_open++;
+
         bool is_last = k == r->n - 1;
         c->wait = new_time_limit(c->options);
         if (!is_last)
             c->wait.deadline_ms = clock_mono_ms() + c->options->timeout_ms / r->n;
+
         while (c->fd < 0) {
             bool has_hope = is_last ? r->n_open > 0 : latest->socket->fd >= 0;
             if (!has_hope || wait_for(&c->wait, r->sockets, r->n, e) != 0)
@@ -499,9 +501,11 @@ static int open_any(struct client *c, struct tls *tls, struct err *e)
         r.attempts[i].socket = &r.sockets[i];
         r.attempts[i].checks_listener = c->options->checks_listener;
     }
+
     void (*on_pipe)(int) = signal(SIGPIPE, SIG_IGN);
     c->has_begun_tls = false;
     int rc = race_run(&r, c, e);
+
     for (size_t i = 0; i < r.n; i++) {
         attempt_close(&r.attempts[i]);
         if (r.attempts[i].addresses != NULL)
@@ -510,6 +514,7 @@ static int open_any(struct client *c, struct tls *tls, struct err *e)
     signal(SIGPIPE, on_pipe);
     free(r.attempts);
     free(r.sockets);
+
     if (rc == 0 || !c->has_begun_tls || c->options->tls_note == NULL)
         return rc;
     const struct err cause = *e;
@@ -771,6 +776,7 @@ void client_choose_server(struct client *c, size_t avoided)
             c->server_index = i;
             return;
         }
+
         if (first.local[0] == '\0')
             first = route;
         bool is_near = route.round_trip_us <= first.round_trip_us + NEAR_US;

@@ -23,6 +23,7 @@ int hello_check(const struct reply *hello, const char *server, struct err *e)
         return err_set(e, ERR_UNAVAILABLE, "%s", hello->text);
     if (hello->type == REPLY_ERROR)
         return err_set(e, ERR_FORMAT, "the server at %s rejected HELLO: %s", server, hello->text);
+
     int64_t version = reply_field_number(hello, "rollcall_protocol", -1);
     if (version < 0)
         return err_set(e, ERR_FORMAT, "the server at %s is not rollcalld, or does not state its protocol version",
@@ -32,6 +33,7 @@ int hello_check(const struct reply *hello, const char *server, struct err *e)
                        "rollcalld at %s speaks protocol version %lld, but this client speaks version %d; use the "
                        "client of rollcall %.32s",
                        server, (long long)version, PROTOCOL_VERSION, reply_field_text(hello, "version", "?"));
+
     if (is_too_old(hello))
         return err_set(e, ERR_FORMAT,
                        "rollcalld at %s has version %.32s, but this client needs " FEATURE_RELEASE_OLDEST

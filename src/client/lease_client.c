@@ -86,6 +86,7 @@ static size_t encode(struct lease_client *c, struct lease *l, enum lease_request
         [SEND_DEREGISTER] = {"DEREGISTER", NULL},
         [SEND_DEREGISTER_CRASHED] = {"DEREGISTER", "CRASHED"},
     };
+
     if (request == SEND_REGISTER) {
         c->callbacks->encode_register(c, l, out);
         return 1;
@@ -97,6 +98,7 @@ static size_t encode(struct lease_client *c, struct lease *l, enum lease_request
             return 0;
         return c->callbacks->encode_reports(c, l, request == SEND_FAILURES, out);
     }
+
     const char *argv[6] = {commands[request].name, l->service, l->id, commands[request].keyword};
     size_t argc = argv[3] != NULL ? 4 : 3;
     if (l->names_holder && request != SEND_DRAIN_OFF) {
@@ -328,8 +330,10 @@ int lease_client_sync(struct lease_client *c, struct err *e)
         client_doubt_features(&c->client);
     if (is_renewal)
         c->has_refusal = c->is_outage = false;
+
     limit_timeout(c);
     int rc = run_round(&r, is_renewal, e);
+
     bool was_prompt = clock_mono_ms() - started_ms < c->renew_ms / 2;
     if (rc == ERR_IO)
         c->n_unanswered++;
@@ -337,6 +341,7 @@ int lease_client_sync(struct lease_client *c, struct err *e)
         c->n_unanswered = 0;
     if (r.has_success)
         c->patient_until_ms = clock_mono_ms() + patience_ms(c);
+
     bool must_fail_over = rc != 0;
     if (rc == 0 && r.trouble.code != 0) {
         *e = r.trouble;
@@ -349,11 +354,13 @@ int lease_client_sync(struct lease_client *c, struct err *e)
         client_failover(&c->client);
     if (rc != 0)
         return rc;
+
     if (is_renewal && (r.has_success || !c->has_refusal)) {
         c->backoff.ms = 0;
         c->used_index = c->client.server_index;
         c->has_chosen = false;
     }
+
     uint64_t next_ms = c->renew_ms == UINT64_MAX ? UINT64_MAX : started_ms + c->renew_ms;
     if (is_renewal || next_ms < c->due_ms) /* A new lease may be shorter than the others. */
         c->due_ms = next_ms;
@@ -381,11 +388,13 @@ static int send_heartbeat(struct lease_client *c, const char *holder, struct err
         argv[argc++] = "MACHINE";
         argv[argc++] = c->machine;
     }
+
     struct reply reply;
     limit_timeout(c);
     int rc = client_call(&c->client, argv, argc, &reply, e);
     if (rc != 0)
         return rc;
+
     bool has_load = reply.n == 2;
     int64_t interval_ms = has_load ? reply.items[0].number : reply.number;
     if (has_load)
@@ -404,12 +413,14 @@ int lease_client_tend(struct lease_client *c, struct err *e)
         client_failover(&c->client);
     if (c->client.fd >= 0 && clock_mono_ms() >= c->due_ms && has_valid_new_token(c))
         client_close(&c->client);
+
     if (c->client.fd < 0 || clock_mono_ms() < c->heartbeat_ms)
         return 0;
     c->heartbeat_ms = UINT64_MAX;
     const char *holder = served_holder(c);
     if (holder == NULL)
         return 0;
+
     int rc = send_heartbeat(c, holder, e);
     if (rc != 0) {
         c->n_unanswered++;

@@ -90,6 +90,7 @@ static void adopt_default(struct own_address *a, const char *info, const char *l
     a->is_configured = server_info_number(info, "default_address_configured") == 1;
     if (host_is_loopback(address) && !host_is_loopback(local))
         CSTR_COPY(address, local); /* The server has found no uplink, but the user has. */
+
     if (address[0] == '\0' || strcmp(address, a->text) == 0)
         return;
     if (!own_address_is_local(address)) {
@@ -98,6 +99,7 @@ static void adopt_default(struct own_address *a, const char *info, const char *l
             strcpy(a->text, address);
         return;
     }
+
     if (may_listen_on(a, address)) {
         strcpy(a->text, address);
     } else if (!a->has_warned) {

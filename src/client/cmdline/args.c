@@ -152,6 +152,7 @@ const struct arg_row *args_next(struct args *a)
     struct getopt_table t = {.letters = "-:"}; /* '-' overrides POSIXLY_CORRECT, and ':' suppresses messages */
     add_rows(&t, a->options);
     add_rows(&t, args_global);
+
     while (a->at < a->argc && !a->failed && a->dashes < 0) {
         /* getopt_long is restarted for each word, so that all state stays in `a`. */
         char program[] = "rollcall";
@@ -162,6 +163,7 @@ const struct arg_row *args_next(struct args *a)
         int code = getopt_long(next != NULL ? 3 : 2, argv, t.letters, t.options, NULL);
         if (code == OPERAND && a->stops_at_operand)
             return NULL;
+
         a->at += optind - 1;
         if (code == OPERAND)
             a->operands[a->n_operands++] = word;
@@ -170,6 +172,7 @@ const struct arg_row *args_next(struct args *a)
         else
             return check_option(a, &t, code, word);
     }
+
     while (a->at < a->argc && !a->failed)
         a->operands[a->n_operands++] = a->argv[a->at++];
     return NULL;
