@@ -59,12 +59,15 @@ void server_apply_names(struct server *s, const struct inputs *in)
     const struct config *c = in->config;
     struct ns_addresses ns;
     choose_ns_addresses(s, c, &ns);
+
     char folded[REGION_NAME_MAX + 1];
     const char *local_region = NULL;
     if (c->dns.region != NULL)
         local_region = label_fold(c->dns.region, folded);
+
     struct resolvers resolvers = {.n = 0};
     hostnet_expand_clients(&s->network->current, &c->dns.client_subnet_from, add_resolver, &resolvers);
+
     struct publish_options o = {
         .domains = in->names.domains,
         .n_domains = in->names.n_domains,
@@ -94,6 +97,7 @@ void server_apply_names(struct server *s, const struct inputs *in)
                     .n_resolvers = resolvers.n},
     };
     memcpy(o.failover, c->dns.policy.failover, sizeof(o.failover));
+
     registry_count_quiet_change(s->registry); /* Makes `rollcall export --watch` read the static records again. */
     publish_configure(s->publisher, &o, s->time->now_ms);
 }

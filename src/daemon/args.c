@@ -234,6 +234,7 @@ int options_parse(int argc, char **argv, struct options *out, struct err *e)
     struct option longs[ROWS + 1] = {0};
     char shorts[SHORTS_SIZE];
     getopt_tables(longs, shorts);
+
     memset(out, 0, sizeof(*out));
     out->ready_fd = -1;
     out->source.schema = &daemon_schema;
@@ -241,6 +242,7 @@ int options_parse(int argc, char **argv, struct options *out, struct err *e)
     int rc = read_environment(out, e);
     if (rc != 0)
         return rc;
+
     optind = 1;
     for (;;) {
         int value = getopt_long(argc, argv, shorts, longs, NULL);
@@ -255,6 +257,7 @@ int options_parse(int argc, char **argv, struct options *out, struct err *e)
         if (rc != 0)
             return rc;
     }
+
     if (optind < argc)
         return err_set(e, ERR_BADARG, "unexpected argument \"%s\"; see --help", argv[optind]);
     return 0;

@@ -110,6 +110,7 @@ static int run(const struct options *o, struct inputs *in, struct shared_text *c
             return report_failure(&e);
         }
     }
+
     int rc = server_start(&s, &o->source, in, copy, o->replaces, &e);
     s.main_pid = is_init ? 1 : getpid();
     if (rc == 0) {
@@ -117,15 +118,18 @@ static int run(const struct options *o, struct inputs *in, struct shared_text *c
         if (has_joined)
             rc = server_take_over(&s, &e);
     }
+
     if (rc == 0 && s.lifecycle.stop == STOP_NONE)
         serve(&s, o, &background_fd);
     if (rc == 0)
         server_leave(&s);
     else
         log_start_failure(o, &e);
+
     server_stop(&s);
     if (FREES_AT_EXIT)
         server_free(&s); /* Optional: freeing a million instances takes seconds, and exit reclaims them anyway. */
+
     if (rc == 0)
         log_event(LOG_LEVEL_INFO, "stopped", NULL);
     finish_log();
@@ -216,6 +220,7 @@ static int test_or_run(struct options *o)
     struct err e;
     bool is_test = o->action == OPTIONS_TEST;
     bool is_init = getpid() == 1;
+
     signal(SIGCHLD, SIG_DFL); /* If the parent ignored it, the kernel would discard the exit status of each child. */
     if (o->action == OPTIONS_RUN)
         server_defer_signals(SIG_BLOCK);
@@ -223,6 +228,7 @@ static int test_or_run(struct options *o)
         if (daemonize_under_init(&e) != 0)
             return report_failure(&e);
     }
+
     use_default_file(o);
     struct shared_text *copy = shared_copy_load(&o->source);
     int rc;
@@ -237,10 +243,12 @@ static int test_or_run(struct options *o)
             print_error("note: the " OPTIONS_ENV_PREFIX "* environment variables count as -o options");
         return report_failure(&e);
     }
+
     if (is_test)
         return finish_test(o, in);
     if (o->action == OPTIONS_REPAIR)
         return repair_store(in);
+
     open_log(in->config);
     xalloc_set_report(log_out_of_memory);
     inputs_log_ignored(in, NULL);

@@ -117,6 +117,7 @@ static void process_collect(struct server *s, struct metric_sink *sink)
     sockets_text(s->sockets.http.at, s->sockets.http.n, &http);
     listen_watch_update(&s->listen_watch); /* No event reports the addresses of an interface that is down. */
     size_t n_missing = listen_watch_write_missing(&s->listen_watch, &missing);
+
     uint64_t uptime_ms = clock_mono_ms() - s->started_ms;
     struct process_values v = {
         .version = PACKAGE_VERSION,
@@ -139,9 +140,11 @@ static void process_collect(struct server *s, struct metric_sink *sink)
         .is_dev = s->source.is_dev,
         .is_ready = modules_status(&s->modules).not_ready == NULL,
     };
+
     main_loop_stats(s->main_loop, &v.loop);
     v.durations = (struct metric_histogram){main_loop_buckets_ms, v.loop.buckets, MAIN_LOOP_BUCKETS, v.loop.sum_ms};
     metrics_emit(sink, &process_metrics, &v);
+
     buf_fini(&cpus);
     buf_fini(&dns);
     buf_fini(&registry);

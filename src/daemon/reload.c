@@ -46,6 +46,7 @@ int server_read_and_apply(struct server *s, struct err *e)
     /* While publishing is stalled, a reload would create another complete snapshot that could not be freed. */
     if (publish_stalled_since_ms(s->publisher) != 0)
         return err_set(e, ERR_UNAVAILABLE, "cannot publish DNS changes: a worker thread is stalled");
+
     struct inputs *next;
     int rc = inputs_load(&s->source, &next, e);
     if (rc != 0)
@@ -55,16 +56,20 @@ int server_read_and_apply(struct server *s, struct err *e)
         inputs_free(next);
         return rc;
     }
+
     rc = apply_or_roll_back(s, next, e);
     if (rc != 0)
         return rc;
+
     inputs_log_ignored(next, s->inputs);
     warn_if_restart_needed(s->initial->config, next->config);
+
     struct inputs *previous = s->inputs;
     s->inputs = next; /* A module may emit an event that applies them again. */
     modules_reloaded(&s->modules, next, &s->limits);
     if (previous != s->initial && previous != s->at_workers)
         inputs_free(previous);
+
     s->tokens.is_outdated = true;
     server_tokens_update(s);
     return 0;

@@ -88,6 +88,7 @@ static void on_module_event(void *arg, enum module_event event)
         retry_taken_ports(s);
         check_overload(s);
     }
+
     if (event == MODULE_SYNCED) {
         server_shared_update(s); /* before the modules start to accept requests */
         server_restore_health(s);
@@ -96,10 +97,12 @@ static void on_module_event(void *arg, enum module_event event)
     }
     if (event == MODULE_SYNCED || event == MODULE_SYNC_OVERDUE)
         ev_break(s->loop, EVBREAK_ALL); /* ends the wait in server_join or server_await_registry */
+
     if (event == MODULE_ADDRESSES_CHANGED || event == MODULE_DEFAULT_ADDRESS_CHANGED || event == MODULE_NODES_CHANGED)
         server_apply_names(s, s->inputs);
     if (event == MODULE_ADDRESSES_CHANGED)
         listen_watch_update(&s->listen_watch);
+
     modules_emit(&s->modules, event);
 }
 
@@ -329,6 +332,7 @@ static void make_core(struct server *s)
         s->registry_id = random_u64();
     uint64_t revision = first_revision(s);
     make_core_parts(s, revision);
+
     struct core_deps deps = {
         .registry = s->registry,
         .publisher = s->publisher,
@@ -540,6 +544,7 @@ int server_start(struct server *s, const struct config_source *src, struct input
     };
     list_init(&s->saved_health);
     server_shared_init(s, copy);
+
     e->text[0] = '\0';
     int rc = start_privileged(s, replaces, e);
     if (rc == 0)
@@ -695,16 +700,19 @@ void server_free(struct server *s)
     host_instances_free(s->host_instances);
     publisher_free(s->publisher);
     registry_free(s->registry);
+
     modules_free(&s->modules);
     host_cache_free(s->host_cache); /* must come after its subscribers have been freed */
     answer_db_free(s->answer_db);
     main_loop_free(s->main_loop);
     if (s->loop != NULL)
         ev_loop_destroy(s->loop);
+
     free(s->id);
     access_tokens_free(s->tokens.current);
     server_store_free(s);
     server_shared_fini(s);
+
     if (s->at_workers != s->inputs && s->at_workers != s->initial)
         inputs_free(s->at_workers);
     if (s->initial != s->inputs)

@@ -181,12 +181,14 @@ bool server_shared_update(struct server *s)
         return false;
     if (s->lifecycle.upgrade == UPGRADE_HANDED_OVER || publish_stalled_since_ms(s->publisher) != 0)
         return false; /* Both states may end, and forbid a reload until then. */
+
     shared->may_differ = false;
     shared->error.code = 0;
     if (write_back_if_lost(s))
         return true;
     if (is_current(s))
         return false;
+
     struct shared_version version;
     struct err e = {.code = 0};
     int rc = apply_published(s, &version, &e);
