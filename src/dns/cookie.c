@@ -75,6 +75,7 @@ static uint64_t cookie_hash(const struct cookie_client *c, size_t secret, const 
     uint64_t last = (uint64_t)(HASHED_LEN + c->len) << 56;
     struct sip s = {k0 ^ UINT64_C(0x736f6d6570736575), k1 ^ UINT64_C(0x646f72616e646f6d),
                     k0 ^ UINT64_C(0x6c7967656e657261), k1 ^ UINT64_C(0x7465646279746573)};
+
     sip_word(&s, little_endian(cookie));
     sip_word(&s, little_endian(cookie + 8));
     if (c->len == 4) {
@@ -85,6 +86,7 @@ static uint64_t cookie_hash(const struct cookie_client *c, size_t secret, const 
         sip_word(&s, little_endian(c->address + 8));
     }
     sip_word(&s, last);
+
     s.v2 ^= 0xff;
 #pragma GCC unroll 4
     for (int i = 0; i < 4; i++)

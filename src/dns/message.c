@@ -99,6 +99,7 @@ static int write_reason(const ldns_pkt *p, struct buf *out)
     const ldns_rdf *options = ldns_pkt_edns_data(p);
     if (options == NULL || ldns_rdf_size(options) == 0)
         return -1;
+
     struct wire_reader r = wire_reader(ldns_rdf_data(options), ldns_rdf_size(options));
     int first = -1;
     while (r.at < r.end) {
@@ -109,6 +110,7 @@ static int write_reason(const ldns_pkt *p, struct buf *out)
             break;
         if (code != DNS_OPTION_EDE || len < 2)
             continue;
+
         if (first < 0)
             first = wire_get16(option);
         else
@@ -254,11 +256,13 @@ void message_summary(const uint8_t *wire, size_t len, struct writer *w)
     char name[DNS_NAME_TEXT_MAX];
     name[0] = '\0';
     char rcode[MESSAGE_RCODE_MAX];
+
     struct wire_reader r = wire_reader(wire + DNS_HEADER_LEN, len - DNS_HEADER_LEN);
     size_t name_len = dns_name_len(r.at, len - DNS_HEADER_LEN);
     const uint8_t *question = NULL;
     if (dns_question_count(wire) > 0 && name_len > 0)
         question = wire_take(&r, name_len + DNS_QUESTION_FIXED);
+
     ldns_buffer *text = xcheck(ldns_buffer_new(SUMMARY_DATA_MAX));
     if (question != NULL) {
         dns_name_text(question, name);
@@ -266,6 +270,7 @@ void message_summary(const uint8_t *wire, size_t len, struct writer *w)
     }
     writer_text(w, "name", name);
     flush_text(w, "type", text);
+
     format_rcode(full_rcode(wire, r), rcode);
     writer_text(w, "rcode", rcode);
     writer_number(w, "answer_count", dns_answer_count(wire));

@@ -51,6 +51,7 @@ static int parse_label(const char *text, const char **at, uint8_t wire[1 + DNS_L
     }
     if (len == 0)
         return err_set(e, ERR_BADARG, "invalid name '%.120s': empty label", text);
+
     wire[0] = (uint8_t)len;
     if (**at == '.')
         (*at)++;
@@ -63,6 +64,7 @@ int dns_name_parse(const char *text, struct dns_name *out, struct err *e)
     size_t len = 0;
     if (*text == '\0')
         return err_set(e, ERR_BADARG, "the name is empty; use '.' for the root");
+
     const char *at = text;
     if (strcmp(text, ".") == 0) /* The root has no labels. */
         at++;
@@ -76,6 +78,7 @@ int dns_name_parse(const char *text, struct dns_name *out, struct err *e)
         memcpy(name.wire + len, label, 1 + (size_t)label[0]);
         len += 1 + (size_t)label[0];
     }
+
     name.wire[len++] = 0;
     name.len = (uint8_t)len;
     *out = name;

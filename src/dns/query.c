@@ -321,6 +321,7 @@ void query_parse(struct parsed_query *q, const uint8_t *packet, size_t len, size
     q->edns_version = 0;
     q->has_opt = q->is_do = q->is_malformed = false;
     q->extras = 0;
+
     uint64_t counts = wire_get64(packet + DNS_QDCOUNT_AT);
     uint64_t n_questions = counts >> QDCOUNT_SHIFT;
     if (n_questions != 1 || len > DNS_TCP_MAX) { /* RFC 9619 */
@@ -330,18 +331,21 @@ void query_parse(struct parsed_query *q, const uint8_t *packet, size_t len, size
             q->is_malformed = true;
         return;
     }
+
     if (!read_question(q, packet, len, cap)) {
         q->is_malformed = true;
         return;
     }
     if (counts == ONE_QUESTION && len == q->end)
         return;
+
     const uint8_t *rest = packet + q->end;
     size_t rest_len = len - q->end;
     if (counts != ONE_QUESTION + ONE_ADDITIONAL || !is_opt(rest, rest_len)) {
         q->is_malformed = !read_records(q, packet, len);
         return;
     }
+
     read_opt_fields(q, rest + 1 + DNS_RR_CLASS_AT);
     if (rest_len == DNS_OPT_LEN)
         return;
@@ -362,18 +366,21 @@ size_t query_rebuild(const struct parsed_query *q, uint8_t *packet, size_t cap)
 {
     struct wire_writer w = wire_writer(packet, cap);
     w.at += q->end;
+
     wire_put16(packet + DNS_QDCOUNT_AT, 1);
     wire_put16(packet + DNS_ANCOUNT_AT, 0);
     wire_put16(packet + DNS_NSCOUNT_AT, 0);
     wire_put16(packet + DNS_ARCOUNT_AT, q->has_opt);
     if (!q->has_opt)
         return q->end;
+
     wire_write_u8(&w, 0);
     wire_write_u16(&w, DNS_OPT);
     wire_write_u16(&w, q->udp_size);
     wire_write_u16(&w, 0); /* The extended RCODE and the version. */
     wire_write_u16(&w, q->is_do ? DNS_EDNS_DO : 0);
     wire_write_u16(&w, 0); /* RDLENGTH, which is set below. */
+
     uint8_t *options = w.at;
     if ((q->extras & QUERY_COOKIE) != 0)
         put_option(&w, DNS_OPTION_COOKIE, q->cookie, COOKIE_CLIENT_LEN);
@@ -384,6 +391,7 @@ size_t query_rebuild(const struct parsed_query *q, uint8_t *packet, size_t cap)
         uint8_t *subnet = w.at - q->subnet_len;
         subnet[SUBNET_SCOPE_AT] = 0; /* The scope must be 0 in a query. */
     }
+
     must(!w.failed);
     wire_put16(options - 2, (uint16_t)(w.at - options));
     return (size_t)(w.at - packet);

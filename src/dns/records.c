@@ -28,6 +28,7 @@ size_t dns_read_name(const uint8_t *packet, size_t len, size_t at, struct dns_na
             at = lowest_at = target_at;
             continue;
         }
+
         size_t label_len = packet[at];
         size_t size = 1 + label_len;
         if (label_len > DNS_LABEL_MAX || at + size > len || name_len + size > DNS_NAME_MAX)

@@ -64,6 +64,7 @@ void resolv_conf_read_line(char *line, struct resolv_conf *r)
         r->is_from_networkmanager |= strstr(line, "NetworkManager") != NULL;
         return;
     }
+
     char *rest = NULL;
     const char *key = strtok_r(line, SPACES, &rest);
     if (key != line) /* The C library ignores an indented line. */
@@ -71,6 +72,7 @@ void resolv_conf_read_line(char *line, struct resolv_conf *r)
     const char *word = strtok_r(NULL, SPACES, &rest);
     if (word == NULL)
         return;
+
     if (strcmp(key, "nameserver") == 0) {
         add_server(r, word);
     } else if (strcmp(key, "search") == 0 || strcmp(key, "domain") == 0) {

@@ -247,13 +247,16 @@ static int read_include(struct zone_parser *parser, const char *at)
     if (parser->depth == INCLUDE_DEPTH_MAX)
         return PARSE_ERROR(parser, "$INCLUDE %.*s forms a loop or is nested more than %d levels deep", WORD_ARGS(&name),
                            INCLUDE_DEPTH_MAX);
+
     if (has_origin) {
         int rc = read_name(parser, &origin, &parser->origin);
         if (rc != 0)
             return rc;
     }
+
     parser->depth++;
     int rc = include_file(parser, zone_word_unquote(name));
+
     parser->depth = outer.depth;
     parser->file_name = outer.file_name;
     parser->origin = outer.origin;
@@ -275,6 +278,7 @@ static int read_directive(struct zone_parser *parser, const char *at)
             parser,
             "$GENERATE is not supported; expand it with: named-compilezone -k ignore -i none -o NEW_FILE %s ZONE_FILE",
             dns_name_text(parser->apex.wire, apex));
+
     bool is_ttl = zone_word_is(&name, "$TTL");
     if (!is_ttl && !zone_word_is(&name, "$ORIGIN"))
         return PARSE_ERROR(parser, "unknown directive %.*s; only $TTL, $ORIGIN and $INCLUDE are supported",
@@ -283,6 +287,7 @@ static int read_directive(struct zone_parser *parser, const char *at)
     bool has_more = zone_word_next(&at, &more);
     if (!has_value || has_more)
         return PARSE_ERROR(parser, "%.*s requires exactly one value", WORD_ARGS(&name));
+
     if (is_ttl)
         return read_ttl(parser, &value, &parser->ttl_s);
     return read_name(parser, &value, &parser->origin);

@@ -42,6 +42,7 @@ int zone_name_parse(const struct zone_word *w, const struct dns_name *origin, st
         *out = *origin;
         return 0;
     }
+
     size_t len = 0;
     const struct zone_word bare = zone_word_unquote(*w);
     for (size_t i = 0; i < bare.len; i++) {
@@ -54,8 +55,10 @@ int zone_name_parse(const struct zone_word *w, const struct dns_name *origin, st
         text[len++] = bare.at[i];
     }
     text[len] = '\0';
+
     if (dns_name_parse(text, &name, e) != 0)
         return ERR_FORMAT;
+
     if (!is_absolute(text, len)) {
         size_t head = (size_t)name.len - 1;
         if (head + origin->len > DNS_NAME_MAX)
@@ -63,6 +66,7 @@ int zone_name_parse(const struct zone_word *w, const struct dns_name *origin, st
         memcpy(name.wire + head, origin->wire, origin->len);
         name.len = (uint8_t)(head + origin->len);
     }
+
     *out = name;
     return 0;
 }

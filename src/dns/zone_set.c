@@ -197,11 +197,13 @@ static int check_owner(const struct zone_records *r, size_t from, size_t end, co
         if (must_be_single && is_repeated)
             return zone_error(e, at->file, at->line, "duplicate %s record (the first is on line %zu)",
                               at->type == DNS_SOA ? "SOA" : "DNAME", r->items[i - 1].line);
+
         if (at->type == DNS_CNAME && cname == NULL)
             cname = at;
         else if (!is_allowed_with_cname(at->type))
             other = at;
     }
+
     if (cname == NULL)
         return 0;
     dns_name_text(cname->owner.wire, text);

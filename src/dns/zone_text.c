@@ -108,6 +108,7 @@ static int take_line(struct zone_text *t)
             break;
         if (t->at == t->end)
             return syntax_error(t, opened_line, "a parenthesis is opened but never closed");
+
         if (c == ';') {
             skip_comment(t);
         } else if (c == '\\') {
@@ -133,6 +134,7 @@ static int take_line(struct zone_text *t)
         if (rc != 0)
             return rc;
     }
+
     if (t->at < t->end)
         t->at++;
     t->line++;
@@ -232,15 +234,18 @@ int zone_word_ttl(const struct zone_word *w, uint32_t *ttl_s)
         if (!number_parse_bytes(digits.at, digits.len, 0, UINT32_MAX, &n))
             return ERR_BADARG;
         i += digits.len;
+
         uint64_t unit_s = 1; /* The last number may lack a unit. */
         if (i < w->len) {
             unit_s = ttl_unit_s(w->at[i]);
             i++;
         }
+
         total += n * unit_s;
         if (unit_s == 0 || total > UINT32_MAX)
             return ERR_BADARG;
     }
+
     *ttl_s = (uint32_t)total;
     return w->len > 0 ? 0 : ERR_BADARG;
 }

@@ -271,12 +271,14 @@ static void format_fields(uint16_t type, const uint8_t *wire, size_t len, struct
         buf_puts(out, inet_ntop(type == DNS_A ? AF_INET : AF_INET6, wire, text, sizeof(text)));
         return;
     }
+
     if (type != DNS_TXT) {
         for (size_t i = 0; zone_type_field(type, i) == LDNS_RDF_TYPE_INT16; i++, wire += 2)
             buf_printf(out, "%u ", wire_get16(wire));
         buf_puts(out, dns_name_text(wire, text));
         return;
     }
+
     for (size_t at = 0; at < len; at += 1U + wire[at]) {
         buf_puts(out, at == 0 ? "\"" : " \"");
         for (const uint8_t *c = wire + at + 1; c <= wire + at + wire[at]; c++)
