@@ -250,6 +250,7 @@ static int add_line(const struct token_position *p, struct access_tokens *all, c
     const char *name = next_word(&line);
     if (name == NULL)
         return 0;
+
     const char *secret = next_word(&line);
     if (secret == NULL)
         return parse_error(p, "expected NAME TOKEN RIGHTS", NULL);
@@ -261,11 +262,13 @@ static int add_line(const struct token_position *p, struct access_tokens *all, c
     if (!is_valid_secret(secret))
         return parse_error(
             p, "a token must have 8 to 255 characters and precede the rights; use `rollcall token create`", NULL);
+
     if (!access_hash(secret, hash))
         return err_set_code(p->err, ERR_NOMEM);
     for (size_t i = 0; i < all->n; i++)
         if (strcmp(all->list[i].hash, hash) == 0)
             return parse_error(p, "duplicate token, already used by", all->list[i].name);
+
     const char *rights = cstr_or_empty(line);
     return add_token(p, all, token_of(name, hash, SOURCE_FILE), rights, strlen(rights));
 }

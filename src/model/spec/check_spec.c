@@ -327,10 +327,12 @@ static int parse_option(const struct option_row *row, const char *word, struct c
             e, ERR_BADARG,
             "check: invalid %s: expected a closing quote at the end, and only the escapes \\\" \\\\ \\n \\r \\t \\xHH",
             row->key);
+
     if (row->is_secret && len == 1 && quoted[0] == '*') {
         s->is_redacted = true;
         return 0;
     }
+
     uint64_t n = 0;
     if (!parse_value(row, value, (size_t)len, &n)) {
         size_t shown_len = word_len(word);
@@ -379,9 +381,11 @@ static int parse_options(const char *word, struct check_spec *s, struct err *e)
             return ERR_BADARG;
         previous = row;
     }
+
     for (size_t i = 0; i < N_OPTIONS; i++)
         if (!seen[i])
             set_option(s, &option_rows[i], s->is_consul ? option_rows[i].consul_fallback : option_rows[i].fallback);
+
     s->has_tag = has_option(seen, "tag");
     bool has_payload = has_option(seen, "body") || has_option(seen, "match");
     s->has_stream_payload = has_payload && (s->type == CHECK_TCP || s->type == CHECK_TLS);
@@ -512,15 +516,18 @@ static int parse_url(const char *url, const char *authority, char **storage, str
 {
     char printable[CHECK_LABEL_MAX];
     check_printable_url(url, printable);
+
     const char *after_path = authority + strcspn(authority, "?#");
     bool has_redacted_end = strcmp(after_path, "?*") == 0 || strcmp(after_path, "#*") == 0;
     s->is_redacted = strncmp(authority, "*@", 2) == 0 || has_redacted_end;
+
     const char *at = authority;
     if (has_traits(s->type, HTTP))
         at += check_userinfo_len(authority);
     at = parse_host(at, storage, s);
     if (at == NULL)
         return err_set(e, ERR_BADARG, INVALID_HOST, printable);
+
     if (*at == ':') {
         at++;
         size_t len = strcspn(at, "/?#");
@@ -529,6 +536,7 @@ static int parse_url(const char *url, const char *authority, char **storage, str
                            printable);
         at += len;
     }
+
     return parse_path(printable, at, storage, s, e);
 }
 
@@ -565,15 +573,18 @@ static int parse_type(const char *word, char **storage, struct check_spec *s, st
     size_t len = strcspn(word, ":");
     if (ascii_has_prefix(word, CHECK_DELEGATED))
         return parse_delegated(word, s, e);
+
     for (s->type = 0; s->type < N_TYPES; s->type++) {
         const struct check_type_row *row = &type_rows[s->type];
         if (strncmp(word, row->name, len) != 0 || row->name[len] != '\0')
             continue;
+
         size_t skip = strlen(row->delimiter);
         if (skip == 0 && word[len] == '\0')
             return 0;
         if (skip == 0 || strncmp(word + len, row->delimiter, skip) != 0)
             continue;
+
         const char *target = word + len + skip;
         if (s->type == CHECK_SCRIPT)
             return parse_script(word, target, storage, s, e);
@@ -664,12 +675,14 @@ int check_spec_parse(const char *text, char *storage, struct check_spec *out, st
     if (rc != 0)
         return rc;
     out->text = copy_string(&storage, words, strlen(words));
+
     char *rest = NULL;
     const char *first = strtok_r(words, " ", &rest);
     must(first != NULL);
     rc = parse_type(first, &storage, out, e);
     if (rc != 0)
         return rc;
+
     const char *options = next_word(out->text);
     bool has_duration = out->type == CHECK_TTL && !out->is_delegated; /* as its second word */
     if (has_duration)
@@ -679,6 +692,7 @@ int check_spec_parse(const char *text, char *storage, struct check_spec *out, st
         rc = parse_ttl(strtok_r(NULL, " ", &rest), out, e);
     if (rc != 0)
         return rc;
+
     set_derived_defaults(out);
     return verify_options(out, e);
 }

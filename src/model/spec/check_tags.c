@@ -130,6 +130,7 @@ int spec_edit(const struct instance_spec *d, spec_edit_fn *edit, const void *arg
     struct attribute_item weight, priority;
     struct spec_text text = {0};
     struct buf attributes = {0};
+
     *decimal_put(port, d->port) = '\0';
     attribute_get(d, ATTRIBUTE_WEIGHT, 0, &weight);
     attribute_get(d, ATTRIBUTE_PRIORITY, 0, &priority);
@@ -139,6 +140,7 @@ int spec_edit(const struct instance_spec *d, spec_edit_fn *edit, const void *arg
                             .weight = weight.value,
                             .priority = priority.value,
                             .lease_ms = d->lease_ms};
+
     spec_text_write(d, &attributes);
     buf_putc(&attributes, '\0');
     int rc = spec_text_read(&text, (char *)attributes.data, &in, e);
@@ -146,6 +148,7 @@ int spec_edit(const struct instance_spec *d, spec_edit_fn *edit, const void *arg
         edit(&in, arg);
         rc = spec_new(&in, &unlimited, out, e);
     }
+
     spec_text_fini(&text);
     buf_fini(&attributes);
     return rc;

@@ -25,11 +25,13 @@ bool listed_label(const struct instance_spec *spec, size_t name, char out[LISTED
     out[0] = '\0';
     if (name == LISTED_SERVICE)
         return true;
+
     const struct named_port *port = listed_port(spec, name);
     if (port != NULL) {
         port_label(port, out);
         return true;
     }
+
     size_t at = name - LISTED_FIRST_TAG;
     const char *tag = spec->more->tags[at];
     if (!tag_is_name(tag))
@@ -37,6 +39,7 @@ bool listed_label(const struct instance_spec *spec, size_t name, char out[LISTED
     for (size_t earlier = 0; earlier < at; earlier++)
         if (label_equal(spec->more->tags[earlier], tag) && tag_is_name(spec->more->tags[earlier]))
             return false;
+
     tag_fold(tag, out);
     char other[LISTED_LABEL_SIZE];
     for (size_t k = 0; k < spec->n_ports && out[0] == '_'; k++)

@@ -382,17 +382,20 @@ static int fill_region_address(struct spec_builder *f, const struct region_input
     struct err reason;
     if (region_name_check(in->region, e) != 0)
         return ERR_BADARG;
+
     out->region = label_fold(in->region, copy_string(f, in->region));
     for (const struct region_address *a = all; a < out; a++)
         if (strcmp(a->region, out->region) == 0)
             return err_set(e, ERR_BADARG, "an address for region \"%s\" is given twice; combine IPv4 and IPv6 as v4,v6",
                            out->region);
+
     if (address_parse(in->address, &address, &reason) != 0)
         return err_set(e, ERR_BADARG, "for region \"%s\": %s", out->region, reason.text);
     if (address.host != NULL)
         return err_set(e, ERR_BADARG,
                        "invalid address \"%.64s\" for region \"%s\": expected an IP address, not a host name",
                        in->address, out->region);
+
     out->has_v4 = address.has_v4;
     out->has_v6 = address.has_v6;
     memcpy(out->v4, address.v4, sizeof(out->v4));
@@ -533,11 +536,13 @@ static void allocate_block(struct spec_builder *f, const struct spec_head *h, co
     size_t strings = ports + in->n_ports * sizeof(struct named_port);
     size_t size = strings + h->value_bytes + string_bytes(in, h->address.host);
     _Static_assert(sizeof(struct check_spec) % 8 == 0, "arrays must stay aligned");
+
     bool has_more = h->fixed.d.has_v6 || size > extra;
     size_t block_size = size;
     if (!has_more)
         block_size = MAX(fixed_size, sizeof(*f->d));
     char *block = xcalloc(1, block_size);
+
     *f = (struct spec_builder){.in = in,
                                .d = (struct instance_spec *)(void *)block,
                                .checks = (struct check_spec *)(void *)(block + checks),
@@ -550,6 +555,7 @@ static void allocate_block(struct spec_builder *f, const struct spec_head *h, co
     memcpy(block, h->fixed.storage, fixed_size);
     if (!has_more)
         return;
+
     struct spec_more *more = (struct spec_more *)(void *)(block + aligned(fixed_size));
     *more = (struct spec_more){.tags = f->tags, .meta = f->meta, .ports = f->ports, .checks = f->checks};
     if (f->d->has_host)
@@ -557,6 +563,7 @@ static void allocate_block(struct spec_builder *f, const struct spec_head *h, co
     else
         memcpy(more->v6, h->address.v6, sizeof(more->v6));
     f->d->more = more;
+
     if (has_extra) {
         f->d->has_extra = true;
         f->extra = (struct spec_extra *)(void *)(block + extra);
@@ -574,6 +581,7 @@ static int build(const struct spec_input *in, const struct spec_limits *limits, 
         rc = parse_head(&h, in, e);
     if (rc != 0)
         return rc;
+
     allocate_block(&f, &h, in);
     rc = fill_tags(&f, e);
     if (rc == 0)

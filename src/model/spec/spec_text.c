@@ -24,6 +24,7 @@ void spec_text_write(const struct instance_spec *d, struct buf *out)
     size_t start = out->len;
     if (d->is_by_admin)
         buf_puts(out, "author " AUTHOR_ADMIN);
+
     if (d->more == NULL)
         return;
     ATTRIBUTE_FOREACH (id) {
@@ -34,6 +35,7 @@ void spec_text_write(const struct instance_spec *d, struct buf *out)
         for (size_t i = 0; i < n; i++) {
             struct attribute_item item;
             attribute_get(d, id, i, &item);
+
             if (out->len > start)
                 buf_putc(out, '\n');
             buf_puts(out, a->stored_as);
@@ -111,11 +113,13 @@ static bool read_line(struct spec_text *t, char *line, struct spec_input *in)
         return false;
     if (!unescape(value))
         return false;
+
     ATTRIBUTE_FOREACH (id) {
         const struct attribute *a = &attribute_table[id];
         bool is_in_text = a->member == 0; /* Stores save the weight and priority separately. */
         if (!is_in_text || strcmp(word, a->stored_as) != 0)
             continue;
+
         const char *key = NULL;
         if (a->type == ATTR_MAP)
             key = strsep(&value, a->separator);
