@@ -62,15 +62,18 @@ int child_start(struct child *c, char **argv)
     *c = (struct child){.pid = -1};
     if (pipe2(report, O_CLOEXEC) != 0)
         return fail_start(argv[0], errno);
+
     pid_t parent = getpid();
     pid_t pid = fork();
     if (pid == 0)
         exec_child(argv, report[1], parent);
+
     int error = pid < 0 ? errno : 0;
     close(report[1]);
     if (pid > 0)
         error = read_exec_error(report[0]);
     close(report[0]);
+
     if (error == 0) {
         c->pid = pid;
         return CLI_OK;

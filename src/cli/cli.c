@@ -35,6 +35,7 @@ static int check_reply(const char *request, struct reply *r)
         reply_fini(r);
         return cli_fail(CLI_REFUSED, "the server is too old to know %s; upgrade the servers first", request);
     }
+
     int status = cli_fail(CLI_REFUSED, "%s failed: %s", request, r->text);
     if (reply_is_error(r, "NOAUTH"))
         fputs("rollcall: specify a credential with --token-file, --password-file, ROLLCALL_TOKEN_FILE, or "
@@ -49,6 +50,7 @@ static int check_reply(const char *request, struct reply *r)
               stderr);
     else if (reply_is_error(r, "BADARG unknown INFO section"))
         fputs("rollcall: for the status of a service, run `rollcall ls SERVICE`\n", stderr);
+
     reply_fini(r);
     return status;
 }
@@ -122,6 +124,7 @@ static int call_with_retries(struct cli *cli, struct client *c, const char *cons
 {
     struct backoff backoff = backoff_new();
     struct reply unconfirmed = {.text = NULL};
+
     int rc = call_with_failover(c, argv, n, out, &unconfirmed, e);
     while (cli->retries && !backoff_is_exhausted(&backoff)) {
         if (rc != 0 || !reply_is_unavailable(out))
@@ -131,11 +134,13 @@ static int call_with_retries(struct cli *cli, struct client *c, const char *cons
         backoff_sleep(&backoff);
         rc = call_with_failover(c, argv, n, out, &unconfirmed, e);
     }
+
     bool has_given_up = rc != 0 || reply_is_unavailable(out);
     if (!has_given_up || unconfirmed.text == NULL) {
         reply_fini(&unconfirmed);
         return rc;
     }
+
     if (rc == 0)
         reply_fini(out);
     *out = unconfirmed;

@@ -111,17 +111,20 @@ void cluster_summary_warn(const char *info, cluster_warning_fn *callback, void *
         {"compaction_failing", CLUSTER_COMPACTION_ADVICE ": ", ""},
     };
     char value[INFO_ITEM_TEXT_MAX], text[WARNING_MAX], member[MEMBER_MAX];
+
     for (size_t i = 0; i < ARRAY_LEN(faults); i++) {
         server_info_field(info, faults[i].field, value, sizeof(value));
         snprintf(text, sizeof(text), "%s%s%s", faults[i].before, value, faults[i].after);
         if (value[0] != '\0')
             callback(arg, text);
     }
+
     server_info_field(info, "compact_seconds", value, sizeof(value));
     if (strcmp(value, "0") == 0)
         callback(arg,
                  "etcd compaction is disabled ([etcd] compact = 0); the database will exceed its quota unless etcd "
                  "runs with --auto-compaction-retention");
+
     bool is_restricted = false;
     for (unsigned i = 0; read_member(info, i, member); i++) {
         warn_member(info, member, callback, arg);

@@ -94,23 +94,27 @@ static void on_registered(struct keepalive *k, const struct reply *reply)
     } else if (k->is_amendment) {
         return;
     }
+
     strcpy(k->id, k->lease.id);
     k->reason[0] = '\0';
     if (k->registration->is_unready) {
         set_unit_status("Starting as", k->id);
         return;
     }
+
     struct buf out = {0};
     bool is_first = !k->was_registered;
     registration_describe(k->registration, reply, k->cli->is_json, is_first ? REGISTERED_FIRST : REGISTERED_AGAIN,
                           &out);
     screen_print_to(k->messages, &out);
     buf_fini(&out);
+
     set_unit_status("Registered as", k->lease.id);
     if (is_first) {
         registration_comment_on_name(k->registration, k->cli->is_json);
         registration_comment_on_checks(k->registration, &k->client.client);
     }
+
     k->was_registered = true;
     k->retries_all_errors = true;
 }

@@ -76,18 +76,22 @@ static int run(struct cli *cli, int argc, char **argv)
         continue;
     if (a.failed)
         return CLI_USAGE;
+
     if (a.at == a.argc)
         return cli_fail(CLI_USAGE, "missing command; run `rollcall help` to list the commands");
     if (strcmp(a.argv[a.at], "help") == 0)
         return help(&a);
+
     cli->command = cli_find_command(a.argv[a.at]);
     if (cli->command == NULL)
         return CLI_USAGE;
+
     if (cli->command->run == NULL) {
         /* The global options move up over the command's name, which leaves argv[1] free for the program's. */
         memmove(argv + 2, argv + 1, (size_t)a.at * sizeof(*argv));
         return exec_external(cli->command, argv + 1);
     }
+
     struct args rest;
     args_init(&rest, a.argc - a.at - 1, a.argv + a.at + 1, cli->command->options);
     rest.usage = cli->command->usage;

@@ -73,6 +73,7 @@ static int parse_text(struct registrar *r, const char *text, size_t len, const c
                                               .meta_bytes = UINT32_MAX,
                                               .skips_targets =
                                                   true}; /* The server rejects only the affected instance. */
+
     struct service_file_options options = {.label = r->label,
                                            .limits = &limits,
                                            .size_max = FILE_MAX,
@@ -83,6 +84,7 @@ static int parse_text(struct registrar *r, const char *text, size_t len, const c
                                            .allows_overrides = true,
                                            .allows_stored_names = true,
                                            .is_restore = r->is_restore};
+
     struct spec_limits server_limits = spec_default_limits;
     server_limits.skips_targets = true;
     if (r->is_restore) {
@@ -91,6 +93,7 @@ static int parse_text(struct registrar *r, const char *text, size_t len, const c
         options.on_invalid = report_invalid;
         options.arg = r;
     }
+
     buf_reset(warnings);
     return service_file_parse(text, len, &options, &r->file, warnings, e);
 }
@@ -422,10 +425,12 @@ int registrar_run(struct registrar *r, struct client *c)
     size_t n = 0;
     size_t at = 0;
     r->backoff = backoff_new();
+
     int status = set_overrides(r, c);
     while (status == CLI_OK && (at < r->file.n || n > 0)) {
         if (n > 0)
             backoff_sleep(&r->backoff);
+
         uint64_t bytes = 0;
         for (size_t i = 0; i < n; i++)
             bytes += storage_of_record(batch[i].item->spec);
@@ -433,9 +438,11 @@ int registrar_run(struct registrar *r, struct client *c)
             batch[n++] = (struct batch_item){.item = &r->file.items[at]};
             bytes += storage_of_record(r->file.items[at].spec);
         }
+
         status = try_instances(r, c, batch, &n);
         screen_progress(at - n, r->file.n);
     }
+
     report_unconfirmed_drains(r, batch, n);
     return status;
 }

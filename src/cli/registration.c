@@ -23,12 +23,14 @@ int registration_option(const struct cli *cli, struct registration *r, const str
     /* This option takes up to 3 arguments, a UDP port may add 3, and registration_add_renew_timeout 2. */
     if (r->n_options + 3 + 3 + 2 > CLIENT_ARGS_MAX)
         return cli_usage(cli, "too many options");
+
     if (row->key == REGISTRATION_KEY_SESSION) {
         cli_fail(CLI_OK, "warning: --session no longer ends the instance with its connection; "
                          "use --check or a short --ttl");
         r->options[r->n_options++] = "SESSION"; /* The server chooses the lease, and logs the warning. */
         return CLI_OK;
     }
+
     const struct attribute *a = &attribute_table[row->key - REGISTRATION_KEY(0)];
     char *equals = a->type == ATTR_MAP ? strchr(value, '=') : NULL;
     if (a->type == ATTR_MAP && (equals == NULL || equals == value))
@@ -36,12 +38,14 @@ int registration_option(const struct cli *cli, struct registration *r, const str
     if (row->key == REGISTRATION_KEY(ATTRIBUTE_CHECK) && ascii_has_prefix(value, CHECK_DELEGATED))
         return cli_usage(cli, "invalid --check: only `rollcall agent` runs checks on this host; omit \"%s\"",
                          CHECK_DELEGATED);
+
     if (row->key == REGISTRATION_KEY(ATTRIBUTE_HOLDER)) {
         if (strlen(value) > HOLDER_MAX)
             return cli_usage(cli, "invalid --holder: expected at most %d bytes", HOLDER_MAX);
         r->holder = value;
         return CLI_OK;
     }
+
     r->options[r->n_options++] = a->keyword;
     if (row->key == REGISTRATION_KEY(ATTRIBUTE_TTL))
         r->options[r->n_options++] = registration_ttl(value);
@@ -51,6 +55,7 @@ int registration_option(const struct cli *cli, struct registration *r, const str
         *equals = '\0';
         r->options[r->n_options++] = equals + 1;
     }
+
     struct err e;
     if (port_check_verify_option(registration_meta(r, PORT_CHECK_KEY), &e) != 0)
         return cli_usage(cli, "%s", e.text);
@@ -112,6 +117,7 @@ int registration_set_endpoint(const struct cli *cli, struct registration *r, con
         address = port;
         port = NULL;
     }
+
     r->address = address;
     r->port = port;
     if (address != NULL && endpoint_parse(address, &r->endpoint)) {
@@ -123,11 +129,13 @@ int registration_set_endpoint(const struct cli *cli, struct registration *r, con
         bool is_only_port = has_port && r->endpoint.address[0] == '\0';
         r->address = is_only_port ? NULL : r->endpoint.address;
     }
+
     r->has_default_address = r->address == NULL;
     if (r->port != NULL) {
         split_protocol(r);
         return CLI_OK;
     }
+
     if (address != NULL && strchr(address, '/') != NULL)
         return cli_usage(cli, "invalid address \"%s\": expected ADDRESS:PORT, such as 10.0.0.5:8080 or :53/udp",
                          address);
@@ -144,6 +152,7 @@ void registration_describe(const struct registration *r, const struct reply *rep
 {
     const char *id = reply_text(&reply->items[0], "");
     long long lease_s = reply->items[1].number;
+
     if (is_json) {
         struct json j = json_line(out);
         if (as != REGISTERED_ONCE)
@@ -155,6 +164,7 @@ void registration_describe(const struct registration *r, const struct reply *rep
         json_line_end(&j);
         return;
     }
+
     buf_puts(out, as == REGISTERED_AGAIN ? "registered again: " : "registered ");
     screen_text(out, r->service);
     buf_putc(out, ' ');

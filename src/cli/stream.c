@@ -73,18 +73,21 @@ int stream_run(struct stream *s)
     bool was_connected = false;
     struct err previous = {.code = 0};
     client_init(&s->client, &s->cli->client);
+
     for (;;) {
         struct err e = {.code = 0};
         int status = follow(s, &e);
         client_close(&s->client);
         if (status != CLI_UNREACHABLE)
             return status;
+
         if (s->has_received) {
             was_connected = true;
             backoff.ms = 0;
         }
         if (!was_connected)
             return cli_fail_err(&e);
+
         bool is_new_failure = s->has_received || strcmp(e.text, previous.text) != 0;
         if (is_new_failure)
             cli_fail(status, "%s; reconnecting", e.text);

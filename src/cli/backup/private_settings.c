@@ -98,6 +98,7 @@ static void report(struct private_restore *r, const char *name, enum outcome out
         [OUTCOME_KEPT] = {"kept", "not restored, because the server has another version", NULL},
         [OUTCOME_SKIPPED] = {"skipped", "removed after the backup (use --deregistered to restore)", NULL},
     };
+
     if (r->cli->is_json) {
         struct json j = json_line(&r->report);
         json_text(&j, "event", name != NULL ? "token" : "settings");
@@ -107,6 +108,7 @@ static void report(struct private_restore *r, const char *name, enum outcome out
         json_line_end(&j);
         return;
     }
+
     const char *text = outcomes[outcome].text;
     if (r->is_dry_run && outcomes[outcome].dry_run_text != NULL)
         text = outcomes[outcome].dry_run_text;
@@ -222,6 +224,7 @@ static int restore_settings(struct private_restore *r, const char *present)
     const char *saved = r->file->settings;
     if (strlen(without_version(saved)) <= strlen("\n")) /* All settings had been removed. */
         return CLI_OK;
+
     if (present[0] != '\0') {
         if (strcmp(without_version(present), without_version(saved)) != 0)
             report(r, NULL, OUTCOME_KEPT);
@@ -231,6 +234,7 @@ static int restore_settings(struct private_restore *r, const char *present)
         report(r, NULL, OUTCOME_SKIPPED);
         return CLI_OK;
     }
+
     int status = send_settings(r);
     if (status == CLI_REFUSED && utf8_shorten_replacements(r->file->settings)) { /* See backup_fit_text. */
         cli_fail(CLI_OK, "trying the shared settings again, with \"?\" for the bytes that the backup has lost");
@@ -246,6 +250,7 @@ int private_settings_restore(struct private_restore *r, struct client *c)
     struct reply present;
     struct err e = {.code = 0};
     int status = CLI_OK;
+
     if (r->file->n_tokens > 0) {
         if (fetch_tokens(c, &present, &e) != 0)
             return cli_fail_err(&e);
@@ -254,6 +259,7 @@ int private_settings_restore(struct private_restore *r, struct client *c)
     }
     if (status != CLI_OK || r->file->settings == NULL)
         return status;
+
     int rc = fetch_settings(c, &present, &e);
     if (rc == ERR_NOAUTH) { /* The client may still register the instances. */
         r->n_refused++;
@@ -261,6 +267,7 @@ int private_settings_restore(struct private_restore *r, struct client *c)
     }
     if (rc != 0)
         return cli_fail_err(&e);
+
     status = restore_settings(r, reply_field_text(&present, "text", ""));
     reply_fini(&present);
     return status;

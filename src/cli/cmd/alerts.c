@@ -15,6 +15,7 @@ static void write_table(const struct reply *alerts, struct buf *out)
     char age[DURATION_TEXT_MAX];
     bool has_gone = false;
     bool has_gone_host = false;
+
     screen_table_begin(&t, headers, false);
     for (size_t i = 0; i < alerts->n; i++) {
         const struct reply *alert = &alerts->items[i];
@@ -30,6 +31,7 @@ static void write_table(const struct reply *alerts, struct buf *out)
         screen_cell(&t, reply_field_text(alert, "reason", ""));
     }
     screen_table_end(&t, out);
+
     if (has_gone)
         buf_puts(out, "\ngone: no longer registered; if it will not return, run `rollcall alerts dismiss SERVICE`\n");
     if (has_gone_host)

@@ -178,6 +178,7 @@ static void ask_node(struct rollout *r, const char *node, const char *address)
     options.server = address;
     options.timeout_ms = MIN(options.timeout_ms, NODE_TIMEOUT_MS);
     client_init(&c, &options);
+
     int rc = client_open(&c, &e);
     while (rc == 0) {
         struct reply state;
@@ -192,6 +193,7 @@ static void ask_node(struct rollout *r, const char *node, const char *address)
     }
     if (rc != 0)
         report_node(r, node, OUTCOME_UNKNOWN, e.text);
+
     client_close(&c);
 }
 
@@ -223,6 +225,7 @@ static int print_outcome(struct cli *cli, const struct reply *diff, const struct
     struct rollout r = {.cli = cli,
                         .version = reply_field_number(state, "version", 0),
                         .deadline_ms = clock_mono_ms() + cli->client.timeout_ms};
+
     if (cli->is_json) {
         r.json = json_line(&r.out);
         json_int(&r.json, "version", r.version);
@@ -239,6 +242,7 @@ static int print_outcome(struct cli *cli, const struct reply *diff, const struct
         buf_printf(&r.out, "version %lld is published\n", (long long)r.version);
         report_nodes(&r, state);
     }
+
     int status = cli_print(&r.out);
     if (r.version > reply_field_number(diff, "version", 0) + 1)
         cli_fail(CLI_OK, "another client has published settings at the same time; see `rollcall config show`");

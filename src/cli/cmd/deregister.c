@@ -50,6 +50,7 @@ int cli_cmd_deregister(struct cli *cli, struct args *a)
     const char *hold = NULL;
     struct instance_operand instance;
     struct reply r;
+
     while (cli_next_option(cli, a) != NULL)
         hold = a->value;
     int status = cli_check_operands(cli, a, 1, INSTANCE_OPERANDS_MAX);
@@ -57,15 +58,18 @@ int cli_cmd_deregister(struct cli *cli, struct args *a)
         status = instance_search(cli, a->operands, a->n_operands, &instance);
     if (status != CLI_OK)
         return status;
+
     bool is_address_unused = !instance.has_id && instance.address != NULL;
     if (is_address_unused && hold == NULL)
         return print_result(cli, &instance, false);
     if (!instance.has_id)
         return instance_fail_missing(cli, &instance);
+
     const char *const argv[] = {"DEREGISTER", instance.service, instance.id, "HOLD", hold};
     status = instance_request(cli, &instance, argv, hold != NULL ? 5 : 3, REPLY_NUMBER, &r);
     if (status != CLI_OK)
         return status;
+
     bool is_removed = r.number != 0;
     if (hold != NULL && !is_removed)
         cli_fail(CLI_OK, "warning: --hold has no effect, because the instance was not registered");

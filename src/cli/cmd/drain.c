@@ -289,10 +289,12 @@ static int drain_self(struct cli *cli, const struct drain_request *request, stru
     char machine[MACHINE_TEXT_SIZE];
     const char *argv[6] = {"HOST", host, request->is_off ? "OFF" : "DRAIN", request->reason};
     size_t argc = request->reason != NULL ? 4 : 3;
+
     struct client c;
     int status = cli_open(cli, &c);
     if (status != CLI_OK)
         return status;
+
     client_local_address(&c, host + 1);
     machine_identify(machine);
     if (!request->is_off && machine[0] != '\0' && client_may_use(&c, FEATURE_MACHINE)) {
@@ -302,6 +304,7 @@ static int drain_self(struct cli *cli, const struct drain_request *request, stru
     struct temporary_use use;
     bool is_partial = own_address_find_temporary(&c, &use, NULL) == 0 && use.is_source;
     client_close(&c);
+
     status = cli_request(cli, argv, argc, REPLY_NUMBER, out);
     if (status == CLI_OK && is_partial)
         return cli_fail(CLI_REFUSED,

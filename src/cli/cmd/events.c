@@ -30,6 +30,7 @@ static void write_details(const struct reply *event, struct buf *out)
     const char *reason = reply_field_text(event, "reason", "");
     int64_t duration_ms = reply_field_number(event, "duration_ms", -1);
     char duration[DURATION_TEXT_MAX];
+
     screen_text(out, service);
     if (service[0] != '\0' && id[0] != '\0')
         buf_putc(out, ' ');
@@ -39,6 +40,7 @@ static void write_details(const struct reply *event, struct buf *out)
         buf_puts(out, "  ");
         screen_text(out, reason);
     }
+
     bool is_audit = strcmp(reply_field_text(event, "severity", ""), "audit") == 0;
     for (size_t i = 0; is_audit && i < ARRAY_LEN(audit_fields); i++) {
         const char *value = reply_field_text(event, audit_fields[i], NULL);
@@ -47,6 +49,7 @@ static void write_details(const struct reply *event, struct buf *out)
         buf_printf(out, "  %s=", audit_fields[i]);
         screen_text(out, value);
     }
+
     if (duration_ms >= 0)
         buf_printf(out, "  after %s", duration_format_approx((uint64_t)duration_ms, duration));
 }
@@ -111,6 +114,7 @@ int cli_cmd_events(struct cli *cli, struct args *a)
             request.command = "EVENTS";
         else
             request.count = a->value;
+
     int status = cli_check_operands(cli, a, 0, 1);
     if (status == CLI_OK && a->n_operands > 0)
         status = service_operand_shorten(cli, a->operands[0]);
@@ -118,6 +122,7 @@ int cli_cmd_events(struct cli *cli, struct args *a)
         return status;
     if (a->n_operands > 0)
         request.service = a->operands[0];
+
     const char *watched = request.service != NULL ? request.service : "*";
     struct stream stream = {
         .cli = cli, .argv = {"WATCH", watched, request.command}, .argc = 3, .write_text = write_text};

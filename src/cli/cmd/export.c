@@ -235,12 +235,14 @@ static int check_options(struct export *x, unsigned seen)
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         if ((seen & rows[i].keys) != 0 && (x->format->takes & rows[i].takes) == 0)
             return cli_usage(x->cli, "%s cannot be used with --format %s", rows[i].names, x->format->name);
+
     bool is_selective = x->n_names > 0 || (seen & (1U << KEY_ALL | 1U << KEY_TAG | 1U << KEY_MINIMUM)) != 0;
     if (x->format == &format_nftables && is_selective)
         return cli_usage(x->cli, "services, --all, --tag and --min-instances cannot be used with --format nftables");
     bool can_load = x->format == &format_nftables && x->is_watch && x->command == NULL;
     if (x->is_loaded && !can_load)
         return cli_usage(x->cli, "--load requires --format nftables and --watch, and takes no command");
+
     if (x->is_watch && x->path == NULL)
         return cli_usage(x->cli, "--watch requires --output FILE");
     if ((seen & 1U << KEY_INTERVAL) != 0 && !x->is_watch)
@@ -269,6 +271,7 @@ static int export_once(struct export *x)
     struct err e = {.code = 0};
     enum export_outcome outcome;
     int status = CLI_OK;
+
     if (x->path != NULL) /* block signals, which would otherwise leave a partial temporary file behind */
         x->cli->client.interrupt_fd = signals_block();
     client_init(&c, &x->cli->client);
@@ -303,6 +306,7 @@ int cli_cmd_export(struct cli *cli, struct args *a)
     struct export x = {
         .cli = cli, .format = &format_services, .options = {.domain = DEFAULT_DOMAIN, .ttl_s = DEFAULT_TTL_S}};
     struct virtual_table virtuals = {.n = 0};
+
     unsigned seen = 0;
     const struct arg_row *row;
     while ((row = cli_next_option(cli, a)) != NULL) {
@@ -312,6 +316,7 @@ int cli_cmd_export(struct cli *cli, struct args *a)
     }
     if (a->failed)
         return CLI_USAGE;
+
     if (x.format == &format_nftables)
         x.virtuals = &virtuals;
     int status = read_operands(&x, a);
@@ -321,6 +326,7 @@ int cli_cmd_export(struct cli *cli, struct args *a)
         status = check_options(&x, seen);
     if (status == CLI_OK)
         status = run_export(&x);
+
     virtual_table_fini(&virtuals);
     buf_fini(&x.last_warnings);
     free(x.command);

@@ -25,6 +25,7 @@ static void write_result(const struct registrar *r, bool is_dry_run, struct buf 
 {
     size_t n = is_dry_run ? r->file.n : r->n_registered;
     size_t n_overrides = is_dry_run ? r->file.n_overrides : r->n_overrides_set;
+
     if (r->cli->is_json) {
         struct json j = json_line(out);
         json_text(&j, "event", is_dry_run ? "checked" : "imported");
@@ -37,6 +38,7 @@ static void write_result(const struct registrar *r, bool is_dry_run, struct buf 
         json_line_end(&j);
         return;
     }
+
     const char *plural = n == 1 ? "" : "s";
     if (is_dry_run)
         buf_printf(out, "the file is valid: %zu instance%s\n", n, plural);
@@ -97,6 +99,7 @@ int cli_cmd_import(struct cli *cli, struct args *a)
     bool is_dry_run = false;
     uint64_t ms;
     const struct arg_row *row;
+
     while ((row = cli_next_option(cli, a)) != NULL) {
         if (row->key == KEY_DRY_RUN)
             is_dry_run = true;
@@ -108,10 +111,12 @@ int cli_cmd_import(struct cli *cli, struct args *a)
             return cli_usage(cli, "invalid --ttl \"%s\": expected a duration such as 30s or 5m, or 0 for permanent",
                              a->value);
     }
+
     if (cli_check_operands(cli, a, 1, 1) != CLI_OK)
         return CLI_USAGE;
     if (is_dry_run && address == NULL)
         address = DRY_RUN_ADDRESS;
+
     int status = registrar_read(&r, a->operands[0], address);
     if (status == CLI_OK && is_dry_run)
         status = print_result(&r, true);

@@ -267,6 +267,7 @@ static void add_check_rows(struct screen_table *t, const struct reply *instances
     const char *address_lost = reply_field_text(instance, "address_lost", "");
     const struct reply *checks = reply_field_list(instance, "checks");
     bool is_from_consul = ascii_has_prefix(reply_field_text(instance, "source", ""), SOURCE_CONSUL);
+
     if (unresolved[0] != '\0')
         add_check_row(t, id, "unresolved", reply_field_text(instance, "address", "?"), unresolved);
     if (incomplete[0] != '\0')
@@ -277,6 +278,7 @@ static void add_check_rows(struct screen_table *t, const struct reply *instances
         add_check_row(t, id, "critical", "lease", overdue);
     if (address_lost[0] != '\0')
         add_check_row(t, id, "critical", "address", address_lost);
+
     for (size_t k = is_from_consul ? 1 : 0; k < checks->n; k++) { /* The first then only repeats the state. */
         const struct reply *check = &checks->items[k];
         if (!has_all_checks && !explains_problem(instances, instance, check))
@@ -426,6 +428,7 @@ static void write_instances(const struct cli *cli, const struct ls_request *requ
     struct screen_table t;
     const char *headers[SCREEN_COLUMNS_MAX] = {"ID", "ADDRESS", "STATE", "WEIGHT", "LEASE", "TAGS", "PORTS"};
     size_t n_headers = 7;
+
     bool is_regional = has_field(list, "region") || has_field(list, "in_region");
     bool has_source = has_field(list, "source");
     if (is_regional)
@@ -434,6 +437,7 @@ static void write_instances(const struct cli *cli, const struct ls_request *requ
         headers[n_headers++] = "NODE";
     if (has_source)
         headers[n_headers++] = "SOURCE";
+
     cli_fetch_optional(cli, "REGIONS", service, &regions);
     screen_table_begin(&t, headers, screen_has_color());
     for (size_t i = 0; i < list->n; i++) {
@@ -453,6 +457,7 @@ static void write_instances(const struct cli *cli, const struct ls_request *requ
             screen_cell(&t, reply_field_text(instance, "source", ""));
     }
     screen_table_end(&t, out);
+
     write_answer_override(cli, service, out);
     write_checks(list, request->has_all_checks, out);
     write_findings(list, out);
@@ -635,19 +640,23 @@ int cli_cmd_ls(struct cli *cli, struct args *a)
     struct reply list;
     struct buf out = {0};
     bool is_cluster = false;
+
     int status = parse_request(cli, a, &request);
     if (status != CLI_OK)
         return status;
+
     status = cli_request(cli, request.argv, request.argc, REPLY_LIST, &list);
     if (status != CLI_OK)
         return status;
     reply_trim_padding(&list);
+
     if (request.kind == LS_SERVICES)
         append_expired(cli, &list);
     if (request.service.label[0] != '\0')
         keep_labelled(&list, request.service.label);
     if (request.kind == LS_INSTANCES && list.n > 0)
         is_cluster = owners_fetch(cli, request.service.name, &list);
+
     if (cli->is_json)
         json_list(&out, &list);
     else

@@ -45,27 +45,32 @@ int cli_cmd_pick(struct cli *cli, struct args *a)
     struct service_operand service;
     struct reply r;
     struct buf out = {0};
+
     while ((row = cli_next_option(cli, a)) != NULL) {
         if (n == 6) /* The last two are for the tag in a DNS name. */
             return cli_usage(cli, "unexpected --%s: give --tag and --port at most once each", row->name);
         argv[n++] = row->key == KEY_TAG ? "TAG" : "PORT";
         argv[n++] = a->value;
     }
+
     int status = cli_check_operands(cli, a, 1, 1);
     if (status == CLI_OK)
         status = service_operand_parse(cli, a->operands[0], &service);
     if (status != CLI_OK)
         return status;
+
     argv[1] = service.name;
     if (service.label[0] != '\0') {
         argv[n++] = "TAG";
         argv[n++] = service.label;
     }
+
     status = cli_request(cli, argv, n, REPLY_LIST, &r);
     if (status != CLI_OK)
         return status;
     if (!is_pick(&r))
         return cli_unexpected_reply(&r);
+
     write_pick(cli, &r, &out);
     status = cli_print(&out);
     reply_fini(&r);

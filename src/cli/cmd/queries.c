@@ -181,6 +181,7 @@ static int request_queries(const struct query_view *v, struct query_source *s, s
         argv[n++] = "CURSOR";
         argv[n++] = cursor;
     }
+
     if (s != &v->sources[0] && s->address == NULL) {
         find_address(v, s);
         if (s->address == NULL)
@@ -315,6 +316,7 @@ static int follow(struct query_view *v)
     uint64_t interval_ms = v->is_top ? TOP_POLL_MS : STREAM_POLL_MS;
     bool is_last = false;
     struct err e;
+
     int status = fetch(v, &v->sources[0], &e);
     if (status == CLI_REFUSED && switch_to_unix_socket(&v->sources[0]))
         status = fetch(v, &v->sources[0], &e);
@@ -322,12 +324,14 @@ static int follow(struct query_view *v)
         return cli_fail(status, "%s", e.text);
     if (status != CLI_OK)
         return cli_fail_err(&e);
+
     status = poll_sources(v, false);
     uint64_t end_ms = v->duration_ms > 0 ? clock_mono_ms() + v->duration_ms : UINT64_MAX;
     if (v->is_top) {
         (void)signals_block(); /* An interrupt ends the count early. */
         cli_fail(CLI_OK, "counting queries for %s", duration_format(v->duration_ms, duration));
     }
+
     while (status == CLI_OK && v->n_printed < v->count && !is_last) {
         uint64_t next_ms = clock_mono_ms() + interval_ms;
         int signo = signals_wait(MIN(next_ms, end_ms));

@@ -134,10 +134,12 @@ int cli_cmd_register(struct cli *cli, struct args *a)
         if (registration_option(cli, &r, row, a->value) != CLI_OK)
             return CLI_USAGE;
     }
+
     if (a->n_operands == 1 && fnmatch("*.json", a->operands[0], 0) == 0)
         return cli_usage(cli, "for a service file, run `rollcall import %s`", a->operands[0]);
     if (cli_check_operands(cli, a, 2, 3) != CLI_OK || check_order(cli, a) != CLI_OK)
         return CLI_USAGE;
+
     const char *address = a->n_operands == 3 ? a->operands[1] : NULL;
     if (registration_set_endpoint(cli, &r, address, a->operands[a->n_operands - 1]) != CLI_OK)
         return CLI_USAGE;
@@ -148,6 +150,7 @@ int cli_cmd_register(struct cli *cli, struct args *a)
         return cli_usage(cli, "wrong order of arguments; write `rollcall register %s %s %s%s`", r.address, r.service,
                          r.port, r.is_udp ? "/udp" : "");
     }
+
     if (r.address == NULL)
         return register_own_address(cli, r, should_keep);
     if (should_keep)

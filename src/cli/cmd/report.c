@@ -32,6 +32,7 @@ int cli_cmd_report(struct cli *cli, struct args *a)
     struct instance_operand instance;
     struct reply r;
     const char *check = NULL;
+
     while (cli_next_option(cli, a) != NULL)
         check = a->value;
     int at = status_position(a);
@@ -40,15 +41,18 @@ int cli_cmd_report(struct cli *cli, struct args *a)
         status = instance_find(cli, a->operands, at, &instance);
     if (status != CLI_OK)
         return status;
+
     bool has_note = at + 1 < a->n_operands;
     const char *note = has_note ? a->operands[at + 1] : "";
     const char *const argv[] = {"REPORT", instance.service, instance.id, a->operands[at], note, "CHECK", check};
     size_t n = has_note ? 5 : 4;
     if (check != NULL)
         n = 7;
+
     status = instance_request(cli, &instance, argv, n, REPLY_TEXT, &r);
     if (status != CLI_OK)
         return status;
+
     printf(cli->is_json ? "{\"reported\":true}\n" : "reported\n");
     reply_fini(&r);
     return CLI_OK;

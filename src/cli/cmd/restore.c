@@ -119,10 +119,12 @@ static int select_overrides(struct restore *r, struct client *c, struct err *e)
     struct override_list present;
     if (file->n_overrides == 0)
         return 0;
+
     skipped->items = xcalloc(file->n_overrides, sizeof(*skipped->items));
     int rc = overrides_fetch(c, &present, e);
     if (rc != 0)
         return rc;
+
     bool should_skip = r->is_same_registry && !r->includes_deregistered;
     size_t n_selected = 0;
     for (size_t i = 0; i < file->n_overrides; i++) {
@@ -135,6 +137,7 @@ static int select_overrides(struct restore *r, struct client *c, struct err *e)
             file->overrides[n_selected++] = o;
     }
     file->n_overrides = n_selected;
+
     free(present.items);
     return 0;
 }
@@ -308,16 +311,19 @@ static int restore(struct restore *r)
         return cli_fail(CLI_REFUSED,
                         "%s was not created by `rollcall backup`; use `rollcall import` to register its instances",
                         r->registrar.label);
+
     cli_connect_as_operator(r->registrar.cli);
     int status = cli_open(r->registrar.cli, &c);
     if (status != CLI_OK)
         return status;
+
     status = compare_with_registry(r, &c);
     if (status == CLI_OK)
         status = restore_private(r, &c);
     if (status == CLI_OK && !r->is_dry_run)
         status = registrar_run(&r->registrar, &c);
     client_close(&c);
+
     bool has_compared = r->skipped.items != NULL;
     if (!has_compared)
         return status;

@@ -104,6 +104,7 @@ static int read_options(struct run *r, struct args *a)
             return CLI_USAGE;
     if (a->failed)
         return CLI_USAGE;
+
     struct registration *registration = &r->registration;
     bool has_endpoint = registration->port != NULL || registration->address != NULL;
     if (registration->service == NULL || !has_endpoint)
@@ -114,6 +115,7 @@ static int read_options(struct run *r, struct args *a)
         return cli_usage(r->cli, "--service takes a name; for the address, write --address %s", registration->service);
     if (registration->is_udp)
         r->wait_port_ms = 0;
+
     if (a->dashes < 0 && a->at < a->argc)
         return cli_usage(r->cli, "missing -- before the command \"%s\"", a->argv[a->at]);
     if (a->n_operands == 0)
@@ -214,6 +216,7 @@ static void report_failed_start(const struct run *r, int status)
     const struct registration *g = &r->registration;
     const struct lease *lease = &r->keepalive.lease;
     char id[INSTANCE_ID_MAX + 1], source[SOURCE_MAX + 1];
+
     if (lease->is_registered)
         strcpy(id, lease->id);
     else
@@ -222,9 +225,11 @@ static void report_failed_start(const struct run *r, int status)
         snprintf(source, sizeof(source), "%.100s (its port did not open)", r->program);
     else
         snprintf(source, sizeof(source), "%.100s (exit status %d)", r->program, status);
+
     const char *const registration[] = {"REGISTER", g->service, g->address,    g->port, "ID", id,       "SOURCE",
                                         source,     "CHECK",    CHECK_UNREADY, "TTL",   "1m", "HOLDER", lease->holder};
     const char *const crash[] = {"DEREGISTER", g->service, id, "CRASHED", "HOLDER", lease->holder};
+
     struct client_options options = r->cli->client;
     options.timeout_ms = MIN(options.timeout_ms, LEASE_EXIT_TIMEOUT_MS);
     struct client c;
@@ -337,9 +342,11 @@ int cli_cmd_run(struct cli *cli, struct args *a)
     int status = read_options(&r, a);
     if (status != CLI_OK)
         return status;
+
     a->operands[a->n_operands] = NULL; /* argv has room, because the operands overwrote the options */
     cli->client.interrupt_fd = signals_block();
     r.program = a->operands[0];
+
     r.registration.is_unready = true;
     registration_add_renew_timeout(&r.registration);
     keepalive_init(&r.keepalive, cli, &r.registration, stderr); /* stdout belongs to the child */
@@ -348,6 +355,7 @@ int cli_cmd_run(struct cli *cli, struct args *a)
         r.keepalive.stated_id = registration_value(&r.registration, ATTRIBUTE_ID);
     if (r.registration.address != NULL || find_local_address(&r))
         (void)keepalive_step(&r.keepalive); /* The program may resolve its own name first. */
+
     status = child_start(&r.child, a->operands);
     if (status != CLI_OK)
         r.child = (struct child){.has_exited = true, .status = status};
@@ -356,12 +364,14 @@ int cli_cmd_run(struct cli *cli, struct args *a)
     bool has_failed_to_start = status != CLI_OK;
     if (status == CLI_OK)
         status = supervise(&r);
+
     bool is_crash = has_crashed(&r);
     if (has_failed_to_start || (is_crash && !r.keepalive.was_registered))
         report_failed_start(&r, r.child.status);
     if (status != CLI_OK)
         status = terminate_child(&r, status);
     (void)keepalive_end(&r.keepalive, is_crash);
+
     /* A requested stop is a success. Supervisors would report the status 128 + SIGTERM as a failure. */
     bool is_stopped = r.stop_signal == SIGTERM && r.child.status == 128 + SIGTERM;
     if (status != CLI_OK || is_stopped)

@@ -53,22 +53,27 @@ int cli_cmd_silence(struct cli *cli, struct args *a)
 {
     const char *note = "";
     struct reply r;
+
     while (cli_next_option(cli, a) != NULL)
         note = a->value;
     int status = cli_check_operands(cli, a, 0, 2);
     if (status != CLI_OK)
         return status;
+
     if (a->n_operands == 0)
         return cli_print_list(cli, (const char *const[]){"SILENCE"}, 1, "no active silences", write_table);
     if (a->n_operands == 1)
         return cli_usage(cli, "missing duration");
+
     status = service_operand_shorten(cli, a->operands[0]);
     if (status != CLI_OK)
         return status;
+
     const char *const argv[] = {"SILENCE", a->operands[0], a->operands[1], note};
     status = cli_request(cli, argv, 4, REPLY_TEXT, &r);
     if (status != CLI_OK)
         return status;
+
     if (strcmp(r.text, "OK") != 0)
         cli_fail(CLI_OK, "warning: the server replied: %s; repeat the command when its store works again", r.text);
     reply_fini(&r);

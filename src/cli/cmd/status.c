@@ -134,14 +134,17 @@ int cli_cmd_status(struct cli *cli, struct args *a)
     size_t n = 1;
     struct reply info;
     struct buf out = {0};
+
     int status = cli_check_operands(cli, a, 0, 1);
     if (status != CLI_OK)
         return status;
+
     if (a->n_operands > 0)
         argv[n++] = a->operands[0];
     status = cli_request(cli, argv, n, REPLY_TEXT, &info);
     if (status != CLI_OK)
         return status;
+
     if (cli->is_json)
         write_info(cli, info.text, a->n_operands == 0, &out);
     else if (a->n_operands > 0)

@@ -80,6 +80,7 @@ static int list(struct cli *cli)
     int status = cli_request(cli, (const char *const[]){"TOKEN", "LIST", "USAGE"}, 3, REPLY_LIST, &tokens);
     if (status != CLI_OK)
         return status;
+
     if (tokens.n > 0)
         qsort(tokens.items, tokens.n, sizeof(*tokens.items), compare_by_name);
     if (cli->is_json) {
@@ -94,6 +95,7 @@ static int list(struct cli *cli)
             add_row(&table, &tokens.items[i]);
         screen_table_end(&table, &out);
     }
+
     reply_fini(&tokens);
     return cli_print(&out);
 }
@@ -150,13 +152,16 @@ static int finish_revocation(struct cli *cli, const struct token_args *args, con
 {
     struct buf text = {0}, line = {0};
     struct json j = json_line(&line);
+
     if (!cli->is_json)
         buf_printf(&text, "revoked %s\n", args->name);
     int status = cli_print(&text);
+
     json_text(&j, "event", "token_revoked");
     json_text(&j, "name", args->name);
     if (args->purges)
         sleep(1); /* Another node may accept the token for that long. */
+
     json_open(&j, "grants", '[');
     if (status == CLI_OK)
         status = facts->is_configured ? fail_configured(args->name) : token_list_grants(cli, args, facts->is_admin, &j);
@@ -167,6 +172,7 @@ static int finish_revocation(struct cli *cli, const struct token_args *args, con
     json_close(&j, ']');
     json_bool(&j, "purged", args->purges && status == CLI_OK);
     json_line_end(&j);
+
     if (!cli->is_json)
         buf_reset(&line);
     int print_status = cli_print(&line);
@@ -364,11 +370,13 @@ int cli_cmd_token(struct cli *cli, struct args *a)
     int status = cli_check_operands(cli, a, 1, a->argc);
     if (status != CLI_OK)
         return status;
+
     const char *operation = a->operands[0];
     if (a->n_operands > 1)
         args.name = a->operands[1];
     if (args.purges && strcmp(operation, "revoke") != 0)
         return cli_usage(cli, "--purge applies only to revoke");
+
     if (strcmp(operation, "create") == 0)
         return a->n_operands >= 3 ? create(cli, a, &args) : cli_usage(cli, "create needs a name and rights");
     if (args.file != NULL || args.output != NULL || args.replaces)
@@ -380,6 +388,7 @@ int cli_cmd_token(struct cli *cli, struct args *a)
                                   : cli_usage(cli, "grant needs a name and a right");
     if (strcmp(operation, "revoke") == 0)
         return a->n_operands == 2 ? revoke_stored(cli, &args) : cli_usage(cli, "revoke needs one name");
+
     for (const struct synonyms *row = operation_synonyms; row->meaning != NULL; row++)
         if (synonyms_include(row, operation))
             return cli_usage(cli, "unknown operation \"%s\"; did you mean \"%s\"?", operation, row->meaning);

@@ -43,6 +43,7 @@ static void write_text(const struct reply *change, struct buf *out)
     const char *old = reply_field_text(change, "old", "none");
     const char *new = reply_field_text(change, "new", "none");
     const struct reply *check_tags = reply_field(change, "check_tags");
+
     screen_time(out, reply_field_number(change, "time_us", 0), false);
     buf_printf(out, "  %-12s  ", reply_field_text(change, "kind", "?"));
     if (override_is_event(reply_field_text(change, "kind", "?"))) {
@@ -50,12 +51,14 @@ static void write_text(const struct reply *change, struct buf *out)
         buf_putc(out, '\n');
         return;
     }
+
     screen_text(out, reply_field_text(change, "service", "?"));
     buf_putc(out, ' ');
     screen_text(out, reply_field_text(change, "id", "?"));
     buf_puts(out, "  ");
     screen_endpoint(out, reply_field_text(change, "address", "?"), reply_field_number(change, "port", 0));
     buf_puts(out, "  ");
+
     if (strcmp(old, "none") != 0 && strcmp(old, new) != 0) {
         write_state(old, has_color, out);
         buf_puts(out, " -> ");

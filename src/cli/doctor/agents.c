@@ -36,9 +36,11 @@ void doctor_agents(struct doctor *d)
     struct reply hosts = {.type = REPLY_NULL};
     struct affected_hosts other_version = {0}, faulty = {0}, unnamed = {0};
     size_t n_current = 0, n_fresh = 0;
+
     if (d->info.len > 0)
         cli_fetch_optional(d->cli, "HOSTS", NULL, &hosts);
     doctor_info(d, "rollcall_version", version, sizeof(version));
+
     for (size_t i = 0; i < hosts.n; i++) {
         const struct reply *host = &hosts.items[i];
         const char *own_version = reply_field_text(host, "version", NULL);
@@ -53,6 +55,7 @@ void doctor_agents(struct doctor *d)
         if (reply_field_text(host, "name_holder", NULL) != NULL)
             add_host(&unnamed, host);
     }
+
     if (n_current > 0)
         doctor_report(d, DOCTOR_OK, "agents: %zu; with version %s: %zu; with fresh lookups through the resolver: %zu",
                       hosts.n, version, n_current, n_fresh);

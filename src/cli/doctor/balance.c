@@ -41,6 +41,7 @@ static bool add_instance(struct balance *b, const ldns_rr *srv, const ldns_rr_li
         if (ldns_rr_get_type(rr) == b->type)
             found[n_found++] = rr;
     }
+
     unsigned weight = ldns_rdf2native_int16(ldns_rr_rdf(srv, SRV_WEIGHT));
     for (unsigned i = 0; i < n_found; i++) {
         char *address = ldns_rdf2str(ldns_rr_a_address(found[i]));
@@ -48,6 +49,7 @@ static bool add_instance(struct balance *b, const ldns_rr *srv, const ldns_rr_li
             shares_add(&b->shares, SHARES_CONFIGURED, address, weight * HOST_WEIGHT_UNIT / n_found);
         free(address);
     }
+
     if (has_address && n_found == 0)
         b->n_other_family++;
     return has_address;
@@ -77,6 +79,7 @@ static int add_instances(struct balance *b, const ldns_pkt *response)
 {
     ldns_rr_list *answer = ldns_pkt_answer(response);
     ldns_rr_list_sort(answer); /* by RDATA, and therefore by priority */
+
     const ldns_rdf *lowest = NULL;
     for (size_t i = 0; i < ldns_rr_list_rr_count(answer); i++) {
         const ldns_rr *rr = ldns_rr_list_rr(answer, i);
@@ -87,6 +90,7 @@ static int add_instances(struct balance *b, const ldns_pkt *response)
             lowest = ldns_rr_rdf(rr, SRV_PRIORITY);
         if (ldns_rdf_compare(lowest, ldns_rr_rdf(rr, SRV_PRIORITY)) != 0)
             continue;
+
         bool has_address = add_instance(b, rr, ldns_pkt_additional(response));
         if (has_address)
             continue;
@@ -192,11 +196,13 @@ static void explain_skew(struct balance *b)
     struct doctor *d = b->d;
     const char *server = d->uses_resolved ? RESOLVED_STUB : d->resolv.servers[0];
     uint64_t end_ms = clock_mono_ms() + d->cli->client.timeout_ms;
+
     if (d->uses_nscd) {
         buf_puts(&d->advice, NSCD_ADVICE);
         doctor_report(d, DOCTOR_WARNING, "lookups do not follow the weights: nscd reuses one result for all programs");
         return;
     }
+
     while (!is_sorted_by_library(b, server)) {
         if (!b->is_cached) {
             doctor_report(
@@ -221,17 +227,20 @@ void doctor_balance(struct doctor *d)
 {
     if (d->requested_name == NULL || !d->is_name_resolved || label_is_reserved(d->service))
         return;
+
     struct balance *b = xcalloc(1, sizeof(*b));
     b->d = d;
     sample_lookups(b);
     int rc = 0;
     if (b->type != 0) /* At least one lookup has succeeded. */
         rc = read_weights(b);
+
     if (b->n_other_family > 0) {
         buf_puts(&d->advice, "Register all instances with the same address families.\n");
         doctor_report(d, DOCTOR_WARNING, "this host prefers IPv%d, so it skips instances without such an address: %zu",
                       b->type == DNS_A ? 4 : 6, b->n_other_family);
     }
+
     d->shares = &b->shares;
     if (rc != 0)
         doctor_report(d, DOCTOR_WARNING, "cannot read the weights: a DNS query for the SRV records or a target failed");
@@ -240,5 +249,6 @@ void doctor_balance(struct doctor *d)
     else if (b->shares.n > 1 && b->shares.totals[SHARES_CONFIGURED] > 0)
         doctor_report(d, DOCTOR_OK, "%u lookups follow the weights", (unsigned)b->shares.totals[SHARES_LOOKUPS]);
     d->shares = NULL;
+
     free(b);
 }

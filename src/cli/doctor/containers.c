@@ -219,6 +219,7 @@ static void check_engine(struct doctor *d, const struct engine *e)
                       e->name);
         return;
     }
+
     for (size_t i = 0; i < e->n_servers; i++) {
         struct err cause = {.code = 0};
         int rc = test_server(d, e->servers[i], &cause);
@@ -233,6 +234,7 @@ static void check_engine(struct doctor *d, const struct engine *e)
                           e->name, e->servers[i], d->domain, cause.text);
         return;
     }
+
     doctor_report(d, DOCTOR_OK, "%s containers get the name server %s, which resolves %s for this host", e->name,
                   e->servers[0], d->domain);
 }

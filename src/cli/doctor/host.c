@@ -41,6 +41,7 @@ void doctor_nsswitch(struct doctor *d)
 {
     char text[DOCTOR_FILE_MAX], allow[DOCTOR_FILE_MAX], hostname[DOCTOR_NAME_MAX], name[DOCTOR_NAME_MAX + 8];
     struct nss_result path;
+
     doctor_read(d, "/etc/hostname", text);
     CSTR_COPY_UNTIL(hostname, text, "\n");
     snprintf(name, sizeof(name), "name.%s", d->domain);
@@ -50,6 +51,7 @@ void doctor_nsswitch(struct doctor *d)
         .mdns_allow = doctor_read(d, "/etc/mdns.allow", allow) ? allow : NULL,
         .is_resolved_active = doctor_is_listening(d, RESOLVED_SOCKET),
     };
+
     doctor_read(d, "/etc/nsswitch.conf", text);
     nss_evaluate(text, &q, &path);
     if (path.outcome == NSS_NO_DNS) {
@@ -70,6 +72,7 @@ void doctor_nsswitch(struct doctor *d)
                       "the `%s` module tries multicast DNS first for .local names, which delays lookups",
                       path.slow_module);
     }
+
     d->uses_resolved = path.outcome == NSS_RESOLVE;
     if (d->uses_resolved)
         check_resolved(d);
@@ -166,18 +169,21 @@ void doctor_resolv(struct doctor *d)
     const struct resolv_conf *r = &d->resolv;
     struct err cause = {.code = 0};
     size_t n_working = 0;
+
     if (r->invalid[0] != '\0') {
         advise_for(d, "", &cause);
         doctor_report(d, DOCTOR_ERROR, "invalid `nameserver %s` is ignored: expected an IP address without a port",
                       r->invalid);
         return;
     }
+
     for (; n_working < r->n_servers && n_working < RESOLV_SERVERS_USED; n_working++) {
         const char *server = r->servers[n_working];
         if (n_working > 0 && doctor_awaits_bridge(d, server))
             continue;
         if (doctor_resolves_domain(d, server, &cause))
             continue;
+
         advise_for(d, server, &cause);
         if (n_working == 0)
             doctor_report(d, DOCTOR_ERROR, "the name server %s cannot resolve %s: %s", server, d->domain, cause.text);
@@ -188,6 +194,7 @@ void doctor_resolv(struct doctor *d)
                           server, d->domain, cause.text);
         return;
     }
+
     doctor_report(d, DOCTOR_OK, "%s %s %s", r->servers[0],
                   n_working > 1 ? "and the other name servers resolve" : "resolves", d->domain);
     check_options(d);

@@ -112,6 +112,7 @@ static void evaluate_modules(const char *at, const struct nss_lookup *q, struct 
             if (*at == ']')
                 at++;
         }
+
         enum status status = module_status(module, q);
         if (status == NOTFOUND && is_mdns_module(module))
             CSTR_COPY(out->slow_module, module);

@@ -83,6 +83,7 @@ void doctor_resolve(const struct doctor *d, const char *name, bool is_sample, st
         buf_printf(out, "!%s\n", strerror(errno));
         return;
     }
+
     uint64_t start_ms = clock_mono_ms();
     pid_t pid = fork();
     if (pid < 0)
@@ -93,9 +94,11 @@ void doctor_resolve(const struct doctor *d, const char *name, bool is_sample, st
             look_up(name, is_sample, pipe_fds[1]);
         _exit(0);
     }
+
     close(pipe_fds[1]);
     read_lines(pipe_fds[0], clock_mono_ms() + d->cli->client.timeout_ms, out);
     close(pipe_fds[0]);
+
     if (pid > 0) {
         kill(pid, SIGKILL);
         while (waitpid(pid, NULL, 0) < 0 && errno == EINTR)
@@ -119,6 +122,7 @@ static void query_server(const struct doctor *d, struct buf *out, char reason[DO
         {.name = d->service, .type = DNS_SRV, .is_tcp = true},  {.name = d->service, .type = DNS_A, .is_tcp = true},
         {.name = d->service, .type = DNS_AAAA, .is_tcp = true},
     };
+
     buf_putc(out, '\n');
     for (size_t i = 0; i < ARRAY_LEN(queries); i++) {
         struct dns_response r;
@@ -248,6 +252,7 @@ void doctor_lookup(struct doctor *d)
 {
     struct buf expected = {0};
     char reason[DOCTOR_NAME_MAX];
+
     if (d->root[0] != '\0')
         return; /* libc would ignore --root and read this host's files */
     if (d->service[0] == '\0') {
@@ -256,6 +261,7 @@ void doctor_lookup(struct doctor *d)
             "lookup skipped: found no service with a healthy instance; run `rollcall doctor NAME` to test a name");
         return;
     }
+
     query_server(d, &expected, reason);
     if (expected.len <= strlen("\n")) {
         buf_printf(&d->advice, "# Then: rollcall explain %s\n", d->service);

@@ -186,9 +186,11 @@ static void check_links(struct doctor *d)
         return;
     if (is_routed_by_resolved(d))
         return;
+
     FILE *f = popen(RESOLVECTL "domain", "re");
     if (f == NULL)
         return;
+
     char word[DOCTOR_NAME_MAX];
     unsigned link = 0;
     while (fscanf(f, "%255s", word) == 1) {
@@ -197,12 +199,14 @@ static void check_links(struct doctor *d)
             if (is_heading)
                 continue;
         }
+
         const char *domain = word;
         if (domain[0] == '~') /* a domain for routing only */
             domain++;
         if (link != 0 && is_external(d, domain))
             check_link_domain(d, link, domain);
     }
+
     pclose(f);
 }
 

@@ -90,10 +90,12 @@ static bool is_host_internal(const char *address)
 static void choose_address(struct doctor *d, const struct client *c)
 {
     char list[DOCTOR_LISTEN_MAX], host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX], local[CLIENT_ADDRESS_MAX];
+
     client_server_address(c, d->server);
     client_local_address(c, local);
     /* Loopback addresses may differ, for example 127.0.0.1 and 127.0.1.1. */
     d->is_server_local = strcmp(d->server, local) == 0 || doctor_is_loopback(d->server);
+
     doctor_info(d, "dns_listen", list, sizeof(list));
     char *rest = NULL;
     for (const char *item = strtok_r(list, ",", &rest); item != NULL; item = strtok_r(NULL, ",", &rest)) {
@@ -101,11 +103,13 @@ static void choose_address(struct doctor *d, const struct client *c)
             continue;
         if (info_lists(d, "missing_listen", host, port))
             continue;
+
         if (strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0)
             strcpy(host, d->server);
         bool is_on_servers_host = d->is_server_local || strcmp(host, d->server) == 0; /* or in one of its containers */
         if (is_host_internal(host) && !is_on_servers_host)
             continue;
+
         bool has_better_port = strcmp(port, "53") == 0 && strcmp(d->port, "53") != 0;
         if (d->address[0] == '\0' || has_better_port) {
             strcpy(d->address, host);
@@ -354,11 +358,13 @@ void doctor_server(struct doctor *d)
     char listen[DOCTOR_LISTEN_MAX], version[64], domain[DOCTOR_NAME_MAX];
     struct err e = {.code = 0};
     const struct client_options *client = &d->cli->client;
+
     int rc = doctor_find_server(d, &e);
     bool has_responded = rc == 0 && d->info.len > 0;
     bool uses_listed_servers = client->server_file != NULL && !client->has_local_token;
     if (has_responded && uses_listed_servers)
         doctor_report(d, DOCTOR_OK, "%s lists the servers %s", client->server_file, client->server);
+
     doctor_info(d, "dns_listen", listen, sizeof(listen));
     doctor_info(d, "rollcall_version", version, sizeof(version));
     if (rc != 0) {

@@ -47,11 +47,13 @@ static void check_health(struct doctor *d, const struct reply *services, const c
         const char *name = reply_field_text(&services->items[i], "name", "");
         bool is_requested = label_equal(name, requested);
         bool is_served = reply_field_number(&services->items[i], "served", 0) > 0;
+
         if (reply_field(&services->items[i], "withheld") != NULL)
             doctor_report(d, DOCTOR_ERROR, "%s has crashed the server, and its names get SERVFAIL; see rollcall alerts",
                           name);
         if (is_all_drained(states))
             doctor_report(d, DOCTOR_WARNING, "all instances of %s are drained; see rollcall explain %s", name, name);
+
         if (reply_field(states, "critical") == NULL)
             continue;
         if (reply_field(states, "passing") != NULL || reply_field(states, "warning") != NULL) {

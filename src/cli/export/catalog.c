@@ -163,20 +163,24 @@ static void collect(struct catalog_scratch *p, const struct reply *map, bool res
         .ports = p->ports,
         .checks = p->checks,
     };
+
     const struct reply *resolved = reply_field(map, "resolved");
     if (resolves_hosts && resolved != NULL)
         p->in.address = resolved_address(resolved, ordinal, p->address);
     int64_t lease_ms = reply_field_number(map, "lease_ms", 0);
     if (lease_ms >= 0 && lease_ms <= UINT32_MAX)
         p->in.lease_ms = (uint32_t)lease_ms;
+
     ATTRIBUTE_FOREACH (id)
         if (!attribute_table[id].is_internal)
             collect_attribute(p, id, reply_field(map, attribute_table[id].name));
+
     if (p->in.n_checks > 0 && strcmp(reply_field_text(map, "silent", ""), SILENT_PROBED) == 0)
         p->in.n_checks--;
     if (reply_field_text(map, "file", NULL) != NULL)
         p->in.source = NULL; /* The server derived it from the file, which does not define a copy of the instance. */
     p->in.holder = NULL;     /* A restored one would lock out the client that holds the lease by then. */
+
     collect_check_tags(p, reply_field(map, "check_tags"));
     if (resolves_hosts) { /* These formats describe what is served, not what was registered. */
         collect_attribute(p, ATTRIBUTE_WEIGHT, reply_field(map, "override_weight"));
@@ -228,6 +232,7 @@ int catalog_parse(const struct reply *map, bool resolves_hosts, unsigned ordinal
     free(p);
     if (rc != 0)
         return err_set(e, ERR_FORMAT, "invalid instance \"%.64s\": %s", reply_field_text(map, "id", ""), cause.text);
+
     out->state = state_of(reply_field_text(map, "state", ""));
     out->ordinal = ordinal;
     out->has_host = reply_field(map, "resolved") != NULL;
@@ -235,11 +240,13 @@ int catalog_parse(const struct reply *map, bool resolves_hosts, unsigned ordinal
     out->is_served = reply_field_is_true(map, "served");
     int64_t srv_weight = reply_field_number(map, "srv_weight", 0);
     out->srv_weight = srv_weight > 0 && srv_weight <= UINT16_MAX ? (uint16_t)srv_weight : out->spec->weight;
+
     const char *stated_name = reply_field_text(map, "stated_name", NULL);
     out->stated_id = stated_name != NULL ? attribute_text(out->spec, ATTRIBUTE_STATED_ID) : NULL;
     bool has_own_name = out->stated_id != NULL && strcmp(stated_name, STATED_NAME_OWN) == 0;
     out->target = has_own_name ? out->stated_id : out->spec->id;
     out->is_name_taken = reply_field_is_true(map, "name_taken");
+
     parse_records(reply_field_list(map, "records"), out);
     return 0;
 }
@@ -354,6 +361,7 @@ static int read_service(struct client *c, const char *name, const struct catalog
     int rc = receive_list_head(c, &n, e);
     if (rc != 0)
         return rc;
+
     collection_reset(scratch);
     for (size_t i = 0; i < n; i++) {
         struct reply item;
@@ -365,6 +373,7 @@ static int read_service(struct client *c, const char *name, const struct catalog
         if (rc != 0)
             return rc;
     }
+
     if (scratch->n > 0)
         qsort(scratch->items, scratch->n, sizeof(*scratch->items), compare_ids);
     char folded[SERVICE_NAME_MAX + 1];
@@ -412,10 +421,12 @@ static int read_names(struct client *c, struct name_list *names, struct err *e)
     buf_fini(&request);
     if (rc != 0)
         return rc;
+
     size_t n;
     rc = receive_list_head(c, &n, e);
     if (rc != 0)
         return rc;
+
     for (size_t i = 0; i < n; i++) {
         struct reply item;
         rc = client_receive(c, &item, e);

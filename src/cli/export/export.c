@@ -296,12 +296,14 @@ int export_command(const struct export *x, int *status)
     struct child c;
     int stop_signal = 0;
     uint64_t deadline = clock_mono_ms() + COMMAND_MAX_MS;
+
     *status = CLI_OK;
     if (x->command == NULL)
         return 0;
     *status = child_start(&c, x->command);
     if (*status != CLI_OK)
         return 0;
+
     for (child_poll(&c); !c.has_exited; child_poll(&c)) {
         int signo = signals_wait(deadline);
         if (signals_is_stop(signo)) {
@@ -314,6 +316,7 @@ int export_command(const struct export *x, int *status)
             deadline = UINT64_MAX;
         }
     }
+
     *status = c.status;
     if (c.status != 0 && stop_signal == 0)
         cli_fail(CLI_REFUSED, "command %s exited with status %d", x->command[0], c.status);

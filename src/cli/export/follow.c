@@ -235,8 +235,10 @@ static int write_file(struct export_watcher *watcher, struct err *e)
     enum export_outcome outcome;
     struct err cause = {.code = 0};
     int status;
+
     if (watcher->x->is_loaded)
         return load_rules(watcher, e);
+
     int rc = export_write(watcher->x, &watcher->read, &outcome, &cause);
     watcher->written_ms = clock_mono_ms();
     /* The addresses of an alias change with another service, which the WATCH of a single service does not report. */
@@ -251,6 +253,7 @@ static int write_file(struct export_watcher *watcher, struct err *e)
         watcher->written_ms += RETRY_INTERVALS * (uint64_t)watcher->x->interval_ms;
         return 0;
     }
+
     watcher->has_write_failed = false;
     if (outcome == EXPORT_WRITTEN) {
         int stop_signal = export_command(watcher->x, &status);
@@ -304,6 +307,7 @@ int export_follow(struct export *x)
     struct err previous = {.code = 0};
     watcher.signal_fd = signals_block();
     x->cli->client.interrupt_fd = watcher.signal_fd;
+
     if (x->is_loaded) {
         if (loader_start(&watcher.loader, &previous) != 0)
             return cli_fail(CLI_REFUSED, "%s", previous.text);
@@ -312,6 +316,7 @@ int export_follow(struct export *x)
         x->cli->client.task = &watcher.upkeep;
         sd_notify_send("READY=1");
     }
+
     client_init(&watcher.watch, &x->cli->client);
     client_init(&watcher.read, &x->cli->client);
     while (!watcher.is_stopping) {
@@ -326,11 +331,13 @@ int export_follow(struct export *x)
         bool is_misconfigured = !watcher.has_started && (rc == ERR_BADARG || rc == ERR_NOAUTH);
         if (is_misconfigured && !x->is_loaded) /* The saved rules still need their upkeep. */
             return cli_fail_err(&e);
+
         if (watcher.backoff.ms == 0 || strcmp(e.text, previous.text) != 0)
             cli_fail(CLI_UNREACHABLE, "%s; retrying and leaving %s unchanged", e.text, x->path);
         previous = e;
         (void)wait_for(&watcher, -1, clock_mono_ms() + backoff_next_ms(&watcher.backoff));
     }
+
     x->cli->client.task = NULL;
     if (x->is_loaded)
         loader_stop(&watcher.loader, watcher.stop_signal == SIGINT);

@@ -65,16 +65,19 @@ static void haproxy_service(struct format_run *f, const struct catalog_service *
     uint16_t lowest = lowest_priority(s);
     uint16_t largest_primary = max_weight(s, lowest, false);
     uint16_t largest_backup = max_weight(s, lowest, true);
+
     buf_printf(f->out, "\nbackend %s%s\n", s->name, name_suffix(f));
     for (size_t i = 0; i < s->n; i++) {
         const struct catalog_instance *instance = &s->instances[i];
         const struct instance_spec *spec = instance->spec;
         char endpoint[FORMAT_ENDPOINT_MAX];
         format_endpoint(spec, format_port(spec, f->options->port), endpoint);
+
         buf_printf(f->out, "    server %s", spec->id);
         if (instance->ordinal > 0) /* Server names must be unique, and no ID has a dot. */
             buf_printf(f->out, ".%u", instance->ordinal);
         buf_printf(f->out, " %s ", endpoint);
+
         if (spec->priority > lowest)
             buf_printf(f->out, "weight %u check backup", haproxy_weight(instance->srv_weight, largest_backup));
         else

@@ -56,6 +56,7 @@ static void write_attribute(struct format_run *f, const struct catalog_service *
     bool is_always_present = a->member != 0; /* It is a numeric member of the spec, such as the weight. */
     if (is_always_present && attribute_number(spec, id) == a->fallback)
         return;
+
     const char *open = "";
     const char *close = "";
     if (a->type == ATTR_MAP) {
@@ -65,6 +66,7 @@ static void write_attribute(struct format_run *f, const struct catalog_service *
         open = "[";
         close = "]";
     }
+
     buf_printf(f->out, ", \"%s\": %s", a->name, open);
     for (size_t i = 0; i < n; i++) {
         if (i > 0)
@@ -135,9 +137,11 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
 {
     const struct instance_spec *spec = i->spec;
     char text[ADDRESS_TEXT_MAX];
+
     format_begin_json_instance(f);
     buf_printf(f->out, "{\"name\": \"%s\", \"id\": \"%s\", \"address\": \"%s\", \"port\": %u", s->name, spec->id,
                spec_address(spec, text), spec->port);
+
     /* Tags and metadata come first and checks last, because checks are long and hide what follows them. */
     write_attribute(f, s, spec, ATTRIBUTE_TAG);
     write_attribute(f, s, spec, ATTRIBUTE_META);
@@ -148,11 +152,13 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
             write_attribute(f, s, spec, id);
     if (spec->lease_ms != 0)
         buf_printf(f->out, ", \"lease\": \"%s\"", duration_format(spec->lease_ms, text));
+
     write_attribute(f, s, spec, ATTRIBUTE_CHECK);
     for (size_t k = 0; k < spec->n_checks; k++)
         if (spec->more->checks[k].is_redacted)
             format_warn(f, "%s %s: check %zu is redacted; `rollcall backup` includes secrets", s->name, spec->id,
                         k + 1);
+
     if (i->state == STATE_DRAINING && !i->is_stopping)
         buf_puts(f->out, ", \"draining\": true");
     buf_putc(f->out, '}');

@@ -372,6 +372,7 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
     const struct zone_member m = member_of(i, CATALOG_ALL_RECORDS);
     snprintf(owner, sizeof(owner), "%s%s.%s", id_prefix_of(i), label_fold(i->spec->id, id), s->folded);
     f->n_instances++;
+
     if (f->statics.ptr_domain != NULL) {
         if (i->spec->has_v4 && !i->has_host)
             write_ptr(f, owner, i->spec->v4, sizeof(i->spec->v4));
@@ -379,9 +380,11 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
             write_ptr(f, owner, i->spec->more->v6, sizeof(i->spec->more->v6));
         return;
     }
+
     write_a_aaaa_srv(f, owner, (struct zone_group){s, &m, 1});
     if (i->ordinal == 0)
         write_txt(f, owner, i->spec);
+
     if (i->stated_id == NULL)
         return;
     snprintf(owner, sizeof(owner), "%s.%s", i->stated_id, s->folded);

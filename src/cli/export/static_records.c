@@ -76,6 +76,7 @@ static int read_page(struct client *c, const char *domain, int64_t *cursor, stru
         rc = reply_to_error(&r, e);
     else if (r.type == REPLY_ERROR)
         rc = err_set(e, ERR_NOTFOUND, "%s", r.text);
+
     *cursor = reply_field_number(&r, "cursor", 0);
     const char *ptr_domain = reply_field_text(&r, "ptr_domain", NULL);
     if (ptr_domain != NULL && out->ptr_domain == NULL)
@@ -85,6 +86,7 @@ static int read_page(struct client *c, const char *domain, int64_t *cursor, stru
         add_line(out, domain, line, len);
         line += len;
     }
+
     reply_fini(&r);
     return rc;
 }

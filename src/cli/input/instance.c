@@ -193,14 +193,17 @@ static int search_alone(struct cli *cli, const char *operand, struct instance_op
     int status = service_operand_parse(cli, is_endpoint ? s.endpoint.address : operand, &name);
     if (status != CLI_OK)
         return status;
+
     strcpy(out->service, name.name);
     if (name.label[0] != '\0')
         return set_id(out, name.label);
+
     /* With a port, the DNS name of a service can be the address of an alias. */
     bool is_service = name.is_dns_name ? s.endpoint.port[0] == '\0' : service_is_registered(cli, operand);
     bool is_id = instance_id_check(operand, NULL) == 0;
     if (is_service || (!is_id && !is_endpoint))
         return CLI_OK;
+
     if (is_id)
         s.id = operand;
     else if (!name.is_dns_name)

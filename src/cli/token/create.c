@@ -57,6 +57,7 @@ static void write_locked_out(const struct creation *c, const struct reply *state
     const struct reply *clients = reply_field_list(state, "clients");
     bool omits_agent = c->equips_host && reply_field(state, "leased_by_others") != NULL;
     const struct reply *leased = reply_field_list(state, omits_agent ? "leased_by_others" : "leased");
+
     if (clients->n > 0)
         buf_puts(out, "These clients are connected or have recently made changes:\n");
     for (size_t i = 0; i < clients->n; i++) {
@@ -67,6 +68,7 @@ static void write_locked_out(const struct creation *c, const struct reply *state
     }
     if (clients->n == TOKEN_CLIENTS_MAX)
         buf_puts(out, "  and possibly more\n");
+
     if (leased->n > 0)
         buf_puts(out,
                  "Instances of these services leave DNS unless their clients get a token before the lease ends:\n");
@@ -136,6 +138,7 @@ static int choose_client(struct creation *c)
 {
     struct reply state;
     struct err e = {.code = 0};
+
     c->client = c->cli->client;
     int rc = read_state(&c->client, &state, &e);
     if (is_refusal(rc, &state)) {
@@ -152,6 +155,7 @@ static int choose_client(struct creation *c)
     }
     if (rc != 0)
         return cli_fail_err(&e);
+
     int status = CLI_OK;
     if (reply_is_unavailable(&state))
         status = fail_reply(&state); /* The server may be open, so it must not get the request unconfirmed. */
@@ -213,12 +217,14 @@ static int store(const struct creation *c)
     struct err e = {.code = 0};
     bool is_in_doubt = false;
     int status = CLI_OK;
+
     if (send_request(c, &reply, &is_in_doubt, &e) != 0)
         status = cli_fail_err(&e);
     else if (reply.type == REPLY_ERROR)
         status = fail_reply(&reply);
     bool is_decided = !is_in_doubt || reply_is_error(&reply, "BADARG");
     reply_fini(&reply);
+
     if (status == CLI_OK) {
         if (c->is_first)
             fputs("rollcall: clients now need a token; pass it with --token-file or ROLLCALL_TOKEN_FILE\n", stderr);

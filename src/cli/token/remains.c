@@ -23,12 +23,14 @@ static size_t undo_request(const struct reply *item, const char *argv[4])
         {"silence", "SILENCE", "0"},
         {NULL, NULL, NULL},
     };
+
     size_t row = 0;
     size_t n = 0;
     while (rows[row].kind != NULL && strcmp(rows[row].kind, reply_field_text(item, "kind", "")) != 0)
         row++;
     if (rows[row].kind == NULL)
         return 0;
+
     argv[n++] = rows[row].command;
     argv[n++] = reply_field_text(item, "service", reply_field_text(item, "host", ""));
     const char *id = reply_field_text(item, "id", NULL);

@@ -186,8 +186,10 @@ void connections_review(struct connection_watch *w, const struct virtual_table *
 {
     struct review r = {.watch = w, .table = t};
     struct buf suspected = {0};
+
     review_init(&r, false);
     clear_senders(&r);
+
     for (const struct tracked_connection *c = r.all; c < r.end; c++) {
         const struct virtual_entry *v = entry_of(&r, c);
         if (v == NULL)
@@ -204,6 +206,7 @@ void connections_review(struct connection_watch *w, const struct virtual_table *
                 buf_append(&suspected, &c->at, sizeof(c->at));
         }
     }
+
     renew_rounds(&r, &suspected);
     buf_fini(&suspected);
     review_fini(&r);

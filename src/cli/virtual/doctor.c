@@ -36,6 +36,7 @@ static bool check_address(struct doctor *d, const struct reply *item, bool is_on
     enum doctor_state state = is_one_name ? DOCTOR_ERROR : DOCTOR_WARNING;
     char address[IP_ADDRESS_TEXT_MAX];
     struct ip_endpoint at;
+
     if (!ip_endpoint_parse(text, &at))
         return true;
     if (is_real_host(d, &at)) {
@@ -43,6 +44,7 @@ static bool check_address(struct doctor *d, const struct reply *item, bool is_on
         doctor_report(d, state, "%s (%s) gets no rules, because it " VIRTUAL_REAL_HOST, name, text);
         return false;
     }
+
     int rc = reach_check_rules(&at);
     bool is_empty = reply_field_list(item, "targets")->n == 0;
     if (rc == ERR_IO) {
@@ -89,10 +91,12 @@ void doctor_virtual(struct doctor *d)
     struct reply r;
     if (d->info.len == 0)
         return;
+
     char label[DOCTOR_NAME_MAX];
     bool is_one_name = d->requested_name != NULL && label_is_first("virtual", d->service);
     cli_fetch_optional(d->cli, "VIRTUAL", is_one_name ? doctor_service_label(d, label) : NULL, &r);
     reply_trim_padding(&r);
+
     bool is_ok = true;
     size_t n_checked = 0;
     for (size_t i = 0; is_ok && i < r.n; i++) {
@@ -101,6 +105,7 @@ void doctor_virtual(struct doctor *d)
         is_ok = check_address(d, &r.items[i], is_one_name);
         n_checked++;
     }
+
     if (is_ok && n_checked > 0)
         doctor_report(d, DOCTOR_OK, "this host has the rules for %zu virtual address%s", n_checked,
                       n_checked == 1 ? "" : "es");
@@ -109,5 +114,6 @@ void doctor_virtual(struct doctor *d)
     if (is_one_name && reply_is_error(&r, "NOPERM"))
         doctor_report(d, DOCTOR_WARNING, "this host's token may not read the service, so it gets no rules for %s",
                       d->service);
+
     reply_fini(&r);
 }

@@ -44,6 +44,7 @@ static void load_entry(struct rule_loader *l, struct virtual_entry *v)
     struct buf rules = {0}, piece = {0};
     struct err e = {.code = 0};
     int rc = 0;
+
     nftables_write_changes(l->table, v, 1, &rules);
     char *rest = (char *)(uintptr_t)buf_cstr(&rules);
     for (size_t n_lines = 1; rc == 0 && *rest != '\0'; n_lines++) {
@@ -53,12 +54,14 @@ static void load_entry(struct rule_loader *l, struct virtual_entry *v)
         rc = load(l, &piece, &e);
         v->is_in_kernel |= rc == 0;
     }
+
     if (rc != 0 && !v->has_failed)
         cli_fail(CLI_REFUSED, "%s: %s; retrying", v->name, e.text);
     if (rc != 0)
         l->retry_ms = clock_mono_ms() + RETRY_MS;
     v->has_failed = rc != 0;
     v->is_changed = false;
+
     buf_fini(&rules);
     buf_fini(&piece);
 }
@@ -259,24 +262,29 @@ uint64_t loader_tick(void *loader)
     bool is_missing = netfilter_has_changed(l->changes_fd) && netfilter_table_handle() == 0;
     if (!is_missing && clock_mono_ms() < l->tick_ms)
         return l->tick_ms;
+
     virtual_inspect_host(l->table);
     if (netfilter_has_changed(l->routes_fd)) {
         l->has_new_routes = true;
         virtual_inspect_routes(l->table);
     }
+
     uint64_t handle = netfilter_table_handle();
     bool is_replaced = handle == 0 || handle != l->handle;
     if (is_replaced && !l->has_load_failed)
         cli_fail(CLI_OK, "the table inet " NFTABLES_TABLE " was deleted or replaced; loading it again");
     l->table->needs_full_load |= is_replaced;
+
     bool is_retry_due = has_failed_entry(l->table) && clock_mono_ms() >= l->retry_ms;
     for (size_t i = 0; is_retry_due && i < l->table->n; i++)
         l->table->entries[i].is_changed |= l->table->entries[i].has_failed;
     if (l->table->needs_full_load || is_retry_due)
         loader_apply(l);
+
     connections_tick(&l->connections, l->table);
     if (l->is_unsaved && clock_mono_ms() >= l->save_ms)
         save(l);
+
     l->tick_ms = clock_mono_ms() + TICK_MS;
     return l->tick_ms;
 }

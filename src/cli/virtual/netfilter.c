@@ -68,11 +68,13 @@ static int run_program(const char *const *argv, const struct buf *input, struct 
         pid = fork();
     if (pid == 0)
         exec_program(argv, in, out, errors);
+
     bool has_exited = pid > 0 && waitpid(pid, &status, 0) == pid;
     bool has_run = has_exited && read_back(out, output) && read_back(errors, &reason);
     const char *text = has_run ? buf_cstr(&reason) : strerror(errno);
     if (!has_run || status != 0)
         rc = err_set(e, ERR_UNAVAILABLE, "%s failed: %.*s", argv[0], (int)strcspn(text, "\n"), text);
+
     discard_sigchld();
     close(in);
     close(out);
@@ -118,6 +120,7 @@ uint64_t netfilter_table_handle(void)
                               .body.nfgen_family = NFPROTO_INET};
     memcpy(m.attributes, &a, sizeof(a));
     memcpy(m.attributes + sizeof(a), NFTABLES_TABLE, sizeof(NFTABLES_TABLE));
+
     int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER);
     ssize_t len = -1;
     if (send(fd, &m, m.header.nlmsg_len, 0) > 0)
@@ -126,6 +129,7 @@ uint64_t netfilter_table_handle(void)
     uint64_t handle;
     if (len < 0 || m.header.nlmsg_type != NFTABLES_MESSAGE(NFT_MSG_NEWTABLE))
         return 0;
+
     for (size_t at = 0; header_len + at + sizeof(a) + sizeof(handle) <= (size_t)len; at += NLMSG_ALIGN(a.nla_len)) {
         memcpy(&a, m.attributes + at, sizeof(a));
         memcpy(&handle, m.attributes + at + sizeof(a), sizeof(handle));

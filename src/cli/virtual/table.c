@@ -196,6 +196,7 @@ static struct virtual_entry *merge(struct virtual_table *t, const struct virtual
         *v = (struct virtual_entry){.n_targets = 0};
         t->has_hooks = true;
     }
+
     if (strcmp(v->name, next->name) != 0 || v->at.port != next->at.port) {
         CSTR_COPY(v->name, next->name);
         v->at = next->at;
@@ -204,12 +205,14 @@ static struct virtual_entry *merge(struct virtual_table *t, const struct virtual
         v->is_retained = false;
         t->needs_full_load = true;
     }
+
     if (next->has_unusable && !v->has_unusable)
         cli_fail(CLI_OK, "%s: omitted instances " VIRTUAL_UNUSABLE, v->name, v->at.is_v6 ? 6 : 4);
     v->has_unusable = next->has_unusable;
     v->is_stale = false;
     if (next->n_targets == 0 && is_retained(t, v))
         return v;
+
     v->is_retained = false;
     compare_targets(v, next);
     free(v->targets);
@@ -361,10 +364,12 @@ static int read_all(struct virtual_table *t, struct client *c, struct err *e)
     int rc = fetch(t, c, NULL, e);
     if (rc != 0)
         return rc;
+
     uint64_t n_targets = 0;
     for (size_t i = 0; i < t->n; i++)
         n_targets += t->entries[i].n_targets;
     t->read_all_ms = clock_mono_ms() + MAX(READ_ALL_MS, MIN(n_targets * READ_TARGET_MS, READ_ALL_MAX_MS));
+
     size_t n_kept = 0;
     for (struct virtual_entry *v = t->entries; v < t->entries + t->n; v++) {
         if (is_retained(t, v)) {
