@@ -354,10 +354,12 @@ static bool next_node(const struct cluster *c, bool (*is_wanted)(const struct no
     const struct list *previous = *cursor;
     if (previous == NULL)
         previous = nodes;
+
     for (struct list *at = previous->next; at != nodes; at = at->next) {
         const struct node *n = CONTAINER_OF(at, struct node, link);
         if (!is_wanted(n))
             continue;
+
         *cursor = at;
         *out = (struct cluster_node){
             .name = n->name,

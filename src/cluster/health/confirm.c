@@ -176,25 +176,30 @@ static void queue_confirmation(struct confirmer *c, struct instance *i, const st
     const char *detail = cstr_or_empty(failure->detail);
     size_t summary_size = strlen(failure->summary) + 1;
     struct confirmation *x = xcalloc(1, sizeof(*x) + summary_size + strlen(detail) + 1);
+
     /* Repeated confirmations have a share of their own, so that new failures do not queue behind them. */
     const struct check_state *state = &i->checks->states[ev->u.probe.check];
     bool is_repeated = state->status == CHECK_CRITICAL;
     x->share = fair_get(&c->queue, spec_token(i->spec), is_repeated ? "" : ev->service);
+
     x->result = *ev;
     x->result.service = strcpy(x->service, ev->service);
     x->result.id = strcpy(x->id, ev->id);
     x->result.u.probe.result.summary = strcpy(x->texts, failure->summary);
     x->result.u.probe.result.detail = strcpy(x->texts + summary_size, detail);
+
     c->serial++;
     x->serial = c->serial;
     x->is_early = is_early;
     x->timeout_ms = peer_timeout_ms(i, &i->checks->specs[ev->u.probe.check]);
+
     /* A target that responds with a failure often recovers before the peers probe it, for example while it starts. So
      * does a host that has been down, but moving its instance does no harm. */
     bool has_timed_out = failure->kind == FAILURE_TIMEOUT;
     bool may_be_recovering = is_repeated || i->verdict.state == STATE_CRITICAL || i->is_silent;
     x->is_suspect = state->is_refuted || (has_timed_out && !may_be_recovering);
     x->may_move = (state->is_refuted || has_timed_out) && may_move(c, i);
+
     if (context_due_or_schedule(c->ctx, c->batch_ms))
         c->batch_ms = context_schedule_in(c->ctx, BATCH_MS);
     map_insert(&c->confirmations, &x->by_check, check_fingerprint);
@@ -406,11 +411,13 @@ void confirm_begin(struct confirmer *c)
     }
     if (!cluster_store_is_current(c->deps.store))
         c->lacked_etcd_ms = now_ms;
+
     if (c->confirmations.len == 0)
         return;
     if (!context_due_or_schedule(c->ctx, c->batch_ms))
         return;
     c->batch_ms = context_schedule_in(c->ctx, BATCH_MS);
+
     LIST_FOR_EACH_SAFE (struct confirmation, x, &c->running, link)
         if (x->due_ms <= now_ms)
             finish(c, x);
@@ -419,6 +426,7 @@ void confirm_begin(struct confirmer *c)
             break;
         discard(c, x);
     }
+
     for (struct list *next = fair_peek(&c->queue); next != NULL; next = fair_peek(&c->queue))
         start(c, CONTAINER_OF(next, struct confirmation, link));
 }
@@ -555,6 +563,7 @@ static bool start_probe(struct confirmer *c, const struct instance *i, const cha
         fair_finish(&c->peer_slots, share);
         return false;
     }
+
     size_t slot = 0;
     while (c->probes[slot].spec != NULL) /* take_slot guarantees a free one. */
         slot++;
@@ -563,6 +572,7 @@ static bool start_probe(struct confirmer *c, const struct instance *i, const cha
     p->spec = spec_ref(i->spec);
     p->share = share;
     p->check->timeout_ms = peer_timeout_ms(i, p->check);
+
     struct probe_job job = {.probe = CORE_PEER_PROBE | slot, .check_spec = p->check, .spec = p->spec, .instance = i};
     job.service = strcpy(p->service, i->service->name);
     job.id = p->spec->id;

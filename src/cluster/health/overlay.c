@@ -277,6 +277,7 @@ static void announce(struct overlay *o, struct instance *i)
     const struct verdict v = local_verdict(o, i);
     if (v.state == STATE_STARTING)
         return;
+
     const struct report *previous = find_report(o, i);
     bool differs_from_etcd = !verdict_equal(verdict_with(i, v), instance_stored_verdict(i));
     bool is_in_effect = verdict_equal(verdict_with(i, v), instance_own_verdict(i));
@@ -289,10 +290,12 @@ static void announce(struct overlay *o, struct instance *i)
         return;
     if (previous != NULL && cluster_revision_is_newer(previous->revision, i->revision))
         return; /* This node has missed a takeover. */
+
     const struct proxy_request q = describe_verdict(i, v);
     bool has_changed = previous == NULL || !verdict_equal(previous->verdict, v);
     if (has_changed || differs_from_etcd)
         record_report(o, &q, false);
+
     if (!has_changed && !o->is_refresh)
         return;
     LIST_FOR_EACH (const struct node, n, membership_nodes(o->deps.membership), link)

@@ -115,6 +115,7 @@ void silent_clients_update(struct silent_clients *s, struct instance *i)
 {
     if (i->kept == NULL)
         return;
+
     follow_initial_load(s, i);
     bool was_heard = instance_take_heard(i);
     struct last_heard *c = find_current(s, i);
@@ -125,6 +126,7 @@ void silent_clients_update(struct silent_clients *s, struct instance *i)
             if (node_has_session(n))
                 message_send(s->deps->membership, n, q);
     }
+
     if (!s->is_listening || renew_timeout_ms(i->spec) == 0)
         return;
     if (c == NULL) {
@@ -135,6 +137,7 @@ void silent_clients_update(struct silent_clients *s, struct instance *i)
     if (!c->was_found_silent) /* The client may be waiting for this node. */
         c->since_ms = MAX(c->since_ms, MIN(instance_excused_ms(i), s->until_ms));
     c->was_found_silent = silent_clients_know(s, i) && is_silent(s, i);
+
     bool is_heard = !is_quiet(s, i) && (c->was_heard || !i->is_silent);
     if (s->is_deaf && c->port == SIGN_SUCCESS) /* All clients may use other nodes, so a port must stand in. */
         is_heard = true;

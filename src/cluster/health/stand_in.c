@@ -159,15 +159,18 @@ static bool admit(struct stand_ins *s, const struct instance *i)
     bool follows_checks = i->stored.state <= STATE_CRITICAL; /* Not draining, held or lost. */
     if (!is_needed || !follows_checks)
         return false;
+
     uint64_t rate = probe_rate(s, i);
     if (rate == 0)
         return false;
+
     struct token_rates *token = rates_of(s, i);
     size_t rank = rank_of(s, owner, i);
     token->total.amount += rate;
     token->demand[rank] += rate;
     if (token->demand[rank] > token->allowance[rank] || s->granted + rate > BUDGET)
         return false;
+
     s->granted += rate;
     return true;
 }

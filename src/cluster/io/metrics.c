@@ -94,6 +94,7 @@ void node_collect(const struct local_node *n, struct metric_sink *sink)
     v.lag = (uint64_t)v.status.lag;
     v.quota = n->config->quota;
     v.compact_s = n->config->compact_ms / 1000;
+
     struct cluster_node node;
     const void *cursor = NULL;
     while (cluster_node_next(n->cluster, &cursor, &node)) {
@@ -101,9 +102,11 @@ void node_collect(const struct local_node *n, struct metric_sink *sink)
         if (node.is_live)
             v.live_nodes++;
     }
+
     struct cluster_member member;
     for (; cluster_member_at(n->cluster, v.members, &member); v.members++)
         if (member.error[0] != '\0')
             v.failing_members++;
+
     metrics_emit(sink, &cluster_metrics, &v);
 }

@@ -56,12 +56,14 @@ static void on_log(void *arg, int level, const char *event, const char *subject,
         {"invalid_etcd_value", "key", "reason"},
         {"sync_completed", "instances", NULL},
     };
+
     for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
         if (strcmp(event, keys[i].event) == 0) { /* A key of NULL ends the list of pairs. */
             log_event((enum log_level)level, event, keys[i].subject_key, subject, keys[i].detail_key, detail, NULL);
             return;
         }
     }
+
     if (detail[0] != '\0')
         log_event((enum log_level)level, event, "reason", detail, NULL);
     else
@@ -230,6 +232,7 @@ static int make_cluster(struct local_node *n, struct err *e)
     if (getrandom(o.token_bits, sizeof(o.token_bits), 0) != sizeof(o.token_bits))
         return err_set(e, ERR_IO, "cannot create the node's token: getrandom: %s", strerror(errno));
     read_timing(n->config, &o);
+
     const struct cluster_deps deps = {.etcd = n->etcd,
                                       .peers = n->peers,
                                       .wake = main_loop_wake,
@@ -256,6 +259,7 @@ int cluster_module_start(struct local_node *n, const struct cluster_module_deps 
     n->callbacks = (struct command_cluster){
         .arg = n, .knows_token = verify_token, .token_of = token_of, .receive = receive, .forget = forget};
     set_identity(n);
+
     const struct peers_options peers = {
         .loop = deps->loop, .time = n->time, .node = n->name, .tls = node_tls, .verify_token = verify_token, .arg = n};
     int rc = etcd_open(deps->loop, n->config, password, &n->etcd, e);
@@ -265,10 +269,12 @@ int cluster_module_start(struct local_node *n, const struct cluster_module_deps 
     rc = make_cluster(n, e);
     if (rc != 0)
         return rc;
+
     node_snapshot_init(n);
     log_event(LOG_LEVEL_INFO, "joining", "node", n->name, "address", n->address, "prefix", n->config->prefix, NULL);
     read_own_addresses(n);
     n->callbacks.nodes = cluster_nodes(n->cluster);
+
     *out = (struct cluster_module_outputs){
         .store = cluster_store(n->cluster),
         .name = n->name,
@@ -456,10 +462,12 @@ static void begin_iteration(struct local_node *n)
     cluster_set_backlog(n->cluster, registry_has_backlog(n->late.registry, n->time->now_ms));
     cluster_begin(n->cluster, n->time->mono_ms, loop_time_host_us(n->time));
     main_loop_set_skew(n->deps.main_loop, cluster_clock_skew_ms(n->cluster));
+
     update_nodes(n);
     if (n->has_new_addresses)
         registry_set_host(core_deps(n->late.core)->registry, n->name, &n->own_addresses, n->time->now_ms);
     n->has_new_addresses = false;
+
     if (cluster_is_superseded(n->cluster)) {
         log_name_conflict(n);
         n->deps.daemon.shut_down(n->deps.daemon.arg, STOP_SUPERSEDED);
@@ -474,6 +482,7 @@ static void begin_iteration(struct local_node *n)
         if (n->role.is_joining)
             report_long_wait(n);
     }
+
     core_begin(n->late.core, n->time);
     if (n->deps.lifecycle->upgrade < UPGRADE_SETTLING)
         cluster_run_checks(n->cluster, n->late.core, n->time);
@@ -513,6 +522,7 @@ static void on_event(void *self, enum module_event event)
         n->is_leaving = true;
         cluster_leave(n->cluster, on_left, n);
     }
+
     n->role.is_leader = cluster_is_leader(n->cluster); /* This module runs first, so the others see a current value. */
 }
 

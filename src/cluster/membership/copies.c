@@ -58,6 +58,7 @@ void copies_update_feature_level(struct membership *m)
     if (m->is_level_current)
         return;
     m->is_level_current = true;
+
     const char *oldest = NULL;
     uint32_t level = FEATURE_LEVEL_OWN;
     MAP_FOR_EACH_SAFE (struct key_copy, copy, &m->copies, by_name) {
@@ -67,6 +68,7 @@ void copies_update_feature_level(struct membership *m)
         }
     }
     m->node_list.feature_level = level;
+
     const struct key_copy *named = find_copy(m, m->older_node);
     if (named != NULL && named->feature_level < FEATURE_LEVEL_OWN)
         return;

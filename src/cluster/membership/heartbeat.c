@@ -90,15 +90,18 @@ static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
     struct node *n = arg;
     struct heartbeat *beat = &n->heartbeat;
     struct cluster_context *ctx = n->membership->ctx;
+
     beat->is_pending = false;
     if (!beat->has_failed)
         beat->failing_since_ms = ctx->now_ms;
     beat->has_failed = !peer_has_replied(code);
     if (!beat->has_failed)
         beat->heard_until_ms = ctx->now_ms + REPORT_MS;
+
     /* If this node is overloaded, reports to all nodes would only add to that. */
     bool is_late = ctx->now_ms - beat->sent_ms > PING_MS + LATE_MS;
     beat->needs_report = beat->has_failed && !is_late;
+
     bool is_host_unreachable = code == ERR_IO;
     if (!is_host_unreachable)
         beat->unreachable_since_ms = 0;
@@ -107,6 +110,7 @@ static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
     /* Every host is offline to an isolated node, so that time says nothing about this one. */
     uint64_t offline_since_ms = MAX(beat->unreachable_since_ms, n->membership->contact.isolated_ms);
     beat->is_offline_to_self = is_host_unreachable && ctx->now_ms - offline_since_ms >= OFFLINE_MS;
+
     if (beat->has_failed)
         context_wake(ctx);
 }

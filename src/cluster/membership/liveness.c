@@ -158,6 +158,7 @@ void liveness_begin(struct membership *m, struct replica_progress replica)
 {
     if (replica.is_ready)
         copies_update_feature_level(m);
+
     m->node_list.lacks_etcd = replica.lacks_etcd;
     m->node_list.is_isolated = replica.lacks_etcd && heartbeat_is_isolated(m);
     m->node_list.is_outage_shared = outage_update(m, replica);
@@ -165,12 +166,14 @@ void liveness_begin(struct membership *m, struct replica_progress replica)
     m->node_list.feeder = NULL;
     if (replica.feeder != NULL)
         m->node_list.feeder = &replica.feeder->info;
+
     bool has_etcd = !replica.is_paused && session_fence(m) != 0 && m->ctx->full_ms == 0;
     LIST_FOR_EACH (struct node, n, &m->nodes, link)
         if (update_flags(m, n, has_etcd))
             m->is_list_dirty = true;
     if (!m->is_list_dirty)
         return;
+
     m->node_list.version++;
     /* The revision must not run ahead of the registry, or a blocking query would miss the events in between. */
     if (!replica.is_delivered)

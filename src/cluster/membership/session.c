@@ -292,9 +292,11 @@ static void write_node_key(struct membership *m)
     struct etcd *etcd = m->ctx->deps.etcd;
     char key[KEY_MAX], copy[KEY_MAX];
     struct buf value = {0};
+
     m->timing.announced_ms = timing_announcement(m);
     m->is_key_outdated = false;
     node_format_own_key(m, &value);
+
     size_t copy_len = context_key(m->ctx, KEY_NODE_COPIES, m->self->name, copy);
     const struct etcd_compare compares[] = {session_compare(m, s->key_revision, key),
                                             {copy, copy_len, s->copy_revision}};
@@ -305,6 +307,7 @@ static void write_node_key(struct membership *m)
         {.type = ETCD_PUT, .key = copy, .key_len = copy_len, .value = text, .value_len = value.len}};
     const struct etcd_op reads[] = {{.type = ETCD_GET, .key = key, .key_len = key_len},
                                     {.type = ETCD_GET, .key = copy, .key_len = copy_len}};
+
     size_t n_compared = must_ask_incumbent(m) ? 2 : 1;
     const struct etcd_txn txn = {.compares = compares,
                                  .n_compares = n_compared,
@@ -396,6 +399,7 @@ void session_begin(struct membership *m, uint64_t replica_age_ms)
     struct etcd *etcd = m->ctx->deps.etcd;
     if (s->status.has_left || s->status.is_superseded)
         return;
+
     if (s->status.incarnation == 0)
         s->status.incarnation = new_incarnation(m, m->ctx->own_wall_ms);
     timing_begin(m, replica_age_ms);
@@ -403,10 +407,12 @@ void session_begin(struct membership *m, uint64_t replica_age_ms)
     if (m->is_key_outdated && session_fence(m) != 0)
         session_advance_fence(m, session_fence(m));
     renew_if_due(m);
+
     if (s->has_key || s->is_pending)
         return;
     if (!context_due_or_schedule(m->ctx, s->retry.at_ms))
         return;
+
     bool has_unasked_incumbent = s->incumbent.revision != 0 && s->incumbent.revision == name_taken_revision(s);
     if (has_unasked_incumbent && must_ask_incumbent(m)) {
         ping_incumbent(m);

@@ -177,12 +177,14 @@ static void scan_orphans(struct cluster_store *s, struct key_owner *owner, size_
 {
     if (owner->node->n_instances == 0)
         return;
+
     if (owner->scan_left == 0) {
         if (!context_due_or_schedule(s->ctx, owner->scan_ms))
             return;
         owner->scan_left = owner->node->n_instances;
         owner->scan_ms = context_schedule_in(s->ctx, ROUND_MS);
     }
+
     if (*budget == 0)
         return;
     for (size_t n_scanned = 0; n_scanned < SCAN_MAX && owner->scan_left > 0 && *budget > 0; n_scanned++) {
@@ -193,6 +195,7 @@ static void scan_orphans(struct cluster_store *s, struct key_owner *owner, size_
         adopt(s, k);
         *budget -= 1;
     }
+
     if (owner->scan_left > 0)
         context_wake(s->ctx);
 }
@@ -242,8 +245,10 @@ void adopt_begin(struct cluster_store *s)
     if (!cluster_store_is_current(s))
         return;
     record_usable(s);
+
     if (s->keys.n_lost > 0 && context_due_or_schedule(s->ctx, s->adoption.purge_ms))
         purge_lost(s);
+
     if (s->ctx->full_ms != 0 && !context_due_or_schedule(s->ctx, s->ctx->full_ms + FULL_MS))
         return;
     size_t budget = PENDING_MAX - MIN(s->writes.by_path.len, PENDING_MAX);

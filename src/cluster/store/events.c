@@ -52,6 +52,7 @@ static const struct actor *find_actor(struct transaction *txn, const char *path)
             return NULL;
         size_t len = (size_t)(end - line);
         left -= len + 1;
+
         bool is_for_path = len > path_len + 1 && memcmp(line, path, path_len) == 0 && line[path_len] == ' ';
         if (is_for_path && len - path_len - 1 < ACTOR_TEXT_MAX) {
             char text[ACTOR_TEXT_MAX] = "";
@@ -108,6 +109,7 @@ static void apply_instance(struct cluster_store *s, struct key *k, const struct 
         char address[ADDRESS_TEXT_MAX]; /* The node may have left before this process started. */
         node_assume_host(owner->node, spec_target(r->spec, NULL, address));
     }
+
     struct store_record instance = {
         .service = r->service,
         .id = r->id,

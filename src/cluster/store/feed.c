@@ -51,6 +51,7 @@ static void send_request(struct cluster_store *s)
     struct proxy_request q;
     if (replica->is_pending || !replica_may_read_page(s))
         return;
+
     if (replica->needs_resync) {
         if (!context_due_or_schedule(s->ctx, replica->retry.at_ms))
             return;
@@ -64,6 +65,7 @@ static void send_request(struct cluster_store *s)
         q = new_request(&s->feed, PEER_WATCH);
         q.value = (uint64_t)replica->received + 1;
     }
+
     s->feed.due_ms = context_schedule_in(s->ctx, RESPONSE_MS);
     message_send(s->membership, s->feed.peer, q);
 }

@@ -77,6 +77,7 @@ int feed_decode(const uint8_t *data, size_t len, struct feed_response *out)
 {
     if (len < LENGTH_SIZE || len < wire_get32(data))
         return ERR_MORE;
+
     struct wire_reader in = wire_reader(data + LENGTH_SIZE, len - LENGTH_SIZE);
     *out = (struct feed_response){0};
     out->epoch = take64(&in);
@@ -87,6 +88,7 @@ int feed_decode(const uint8_t *data, size_t len, struct feed_response *out)
     out->n = wire_u32(&in);
     if (out->n > len / EVENT_MIN)
         return ERR_FORMAT;
+
     out->events = xcalloc(out->n, sizeof(*out->events));
     for (size_t i = 0; i < out->n; i++)
         take_event(&in, &out->events[i]);

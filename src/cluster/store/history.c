@@ -46,6 +46,7 @@ static void on_checked(void *arg, int code, const char *reason, const struct etc
     struct etcd_history *h = &s->history;
     s->replica.is_pending = false;
     context_wake(s->ctx);
+
     if (code == ERR_NOTFOUND && !h->is_compacted) {
         h->is_compacted = true; /* The next attempt reads the current value. */
         return;
@@ -54,6 +55,7 @@ static void on_checked(void *arg, int code, const char *reason, const struct etc
         declare_lost(s);
         return;
     }
+
     context_record_outcome(s->ctx, code, reason);
     if (code != 0) {
         retry_later(s->ctx, &s->replica.retry);

@@ -110,18 +110,21 @@ static void on_written(void *arg, int code, const char *reason, const struct etc
     kv->is_pending = false;
     context_wake(s->ctx);
     context_record_outcome(s->ctx, code, reason);
+
     if (code == 0 && result->succeeded) {
         context_clear_full(s->ctx);
         kv_clear(&kv->sending);
         retry_reset(&kv->retry);
         return;
     }
+
     bool has_failed_comparison = code == 0;
     bool is_outcome_unknown = code == ERR_UNAVAILABLE;
     if (has_failed_comparison || is_outcome_unknown) {
         session_advance_fence(s->membership, kv->fence);
         kv->stale_fence = kv->fence;
     }
+
     kv_merge_older(&kv->unsaved, &kv->sending);
     cluster_kv_drop_if_other_leads(s);
     retry_later(s->ctx, &kv->retry);
@@ -164,6 +167,7 @@ static void send_batch(struct cluster_store *s, int64_t fence)
         if (!kv_any_node_may_write(entry->key))
             has_leader_only = true;
     }
+
     const struct etcd_compare compares[] = {session_compare(s->membership, fence, node_key),
                                             leader_compare(s->membership, leader_key)};
     const struct etcd_txn txn = {

@@ -109,6 +109,7 @@ static void write_instance(const struct store_op *op, const char *owner, struct 
         .in.port = format_number(spec->port, port),
         .lease_ms = spec->lease_ms,
     };
+
     if (finding_is_notable(op->finding))
         h.finding = finding_rules[op->finding].name;
     if (op->state == STATE_CRITICAL && op->remote_owner != NULL && op->remote_owner->is_down)
@@ -117,12 +118,14 @@ static void write_instance(const struct store_op *op, const char *owner, struct 
         h.reason = LOST_ADDRESS_REASON;
     else if (op->checks != NULL)
         h.reason = checks_reason(op->checks, reason);
+
     if (spec->n_check_tags > 0)
         h.in.check_tags = spec_check_tags(spec, tags);
     if (spec->weight != 1)
         h.in.weight = format_number(spec->weight, weight);
     if (spec->priority != 0)
         h.in.priority = format_number(spec->priority, priority);
+
     fields_format(rows, N_ROWS, &h, out);
     write_attributes(spec, out);
 }
@@ -197,6 +200,7 @@ static int read_instance(struct record_reader *r, const struct record_header *h,
         return err_set(e, ERR_FORMAT, "address, port or lease_ms is missing or too large");
     if (!find_state(h->state, &out->state))
         return err_set(e, ERR_FORMAT, "unknown instance state \"%.16s\"", h->state);
+
     if (h->finding != NULL)
         read_finding(h->finding, out);
     out->evidence = stored_evidence_parse(h->evidence);
@@ -204,6 +208,7 @@ static int read_instance(struct record_reader *r, const struct record_header *h,
     out->has_passed = h->has_passed != 0;
     out->owner = h->owner;
     out->health_reason = h->reason;
+
     int rc = 0;
     if (*attributes != '\0')
         rc = spec_text_read(&r->attributes, attributes, &in, e);
@@ -222,6 +227,7 @@ int record_read(struct record_reader *r, const char *path, const char *value, si
     *out = (struct record){0};
     if (len > VALUE_MAX || memchr(value, '\0', len) != NULL)
         return err_set(e, ERR_FORMAT, "invalid record: expected text of at most %d bytes", VALUE_MAX);
+
     buf_reset(&r->text);
     buf_append(&r->text, value, len);
     buf_putc(&r->text, '\0');
@@ -231,6 +237,7 @@ int record_read(struct record_reader *r, const char *path, const char *value, si
     rc = check_names(&h, path, e);
     if (rc != 0)
         return rc;
+
     out->service = h.service;
     out->id = h.in.id;
     out->blocked_until_ms = h.blocked_until_ms;

@@ -185,20 +185,24 @@ static size_t poll_updates(struct store *interface, struct store_update *out, si
     struct freshness *f = &s->freshness;
     if (cap == 0)
         return 0;
+
     bool was_delivering = s->updates.delivering != NULL;
     if (was_delivering)
         updates_finish_delivery(s);
+
     freshness_update(s);
     if (f->is_paused != f->is_pause_reported) {
         f->is_pause_reported = f->is_paused;
         *out = (struct store_update){.kind = f->is_paused ? UPDATE_PAUSED : UPDATE_RESUMED};
         return 1;
     }
+
     const struct item *i = updates_begin_delivery(s);
     if (i != NULL) {
         *out = i->update;
         return 1;
     }
+
     if (was_delivering && !replica_is_watching(s))
         context_wake(s->ctx); /* The resync reads its next page only when the queue is empty. */
     writes_send(s);

@@ -120,6 +120,7 @@ void transaction_send(struct cluster_store *s, struct batch *b, etcd_txn_done *d
     struct guarded_write guarded[BATCH_OPS];
     struct etcd_op ops[BATCH_OPS + 3]; /* With `last`, the barrier of the final write, and `actors`. */
     char node_key[KEY_MAX], last_key[KEY_MAX], actors_key[KEY_MAX];
+
     size_t last_len = format_last_and_actors(s, b);
     size_t n_ops = 0;
     ops[n_ops++] = (struct etcd_op){.type = ETCD_PUT,
@@ -134,6 +135,7 @@ void transaction_send(struct cluster_store *s, struct batch *b, etcd_txn_done *d
                                         .key_len = context_key(s->ctx, KEY_ACTORS, "", actors_key),
                                         .value = (char *)s->value.data + last_len,
                                         .value_len = s->value.len - last_len};
+
     const struct etcd_compare fence = session_compare(s->membership, b->fence, node_key);
     const struct etcd_txn txn = {.compares = &fence, .n_compares = 1, .then = ops, .n_then = n_ops};
     etcd->vtable->txn(etcd, &txn, CALL_MS, done, b);

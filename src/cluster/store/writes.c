@@ -312,6 +312,7 @@ static void refuse_excess(struct cluster_store *s)
     if (!pace_is_saturated(&q->pace, now_ms) || now_ms < q->review_ms)
         return;
     q->review_ms = now_ms + PACE_SLOT_MS;
+
     size_t per_s = pace_per_s(&q->pace, now_ms); /* Not 0, because a batch has just been counted. */
     uint64_t next_batch_ms = MIN((q->n_in_flight + BATCH_OPS) * 1000 / per_s, CALL_MS);
     size_t n_ahead = q->n_in_flight;
@@ -325,6 +326,7 @@ static void refuse_excess(struct cluster_store *s)
             n_ahead++;
             continue;
         }
+
         unlink_write(s, w);
         item_complete(s, &w->item, UPDATE_FAILED, ERR_LIMIT, overload_message);
         s->counts.refused++;
@@ -429,11 +431,13 @@ static void on_batch_done(void *arg, int code, const char *reason, const struct 
     struct cluster_store *s = b->store;
     bool has_committed = code == 0 && result->succeeded;
     bool was_fenced = code == 0 && !result->succeeded;
+
     context_record_outcome(s->ctx, code, reason);
     if (has_committed)
         context_clear_full(s->ctx);
     b->has_response = true;
     s->counts.transactions++;
+
     if (b->is_resolved) {
         list_remove(&b->link);
         free(b);
@@ -557,15 +561,18 @@ static void fill_batch(struct cluster_store *s, struct batch *b)
             return;
         if (has_abandoned_create(s, w->path))
             continue;
+
         w->compared = expected_revision(s, w);
         w->barrier_compared = barrier_revision(s, w);
         if (is_already_deleted(s, w)) {
             complete_needless_delete(s, w);
             continue;
         }
+
         bool has_other_reason = w->reason != 0 && b->reason != 0 && w->reason != b->reason;
         if (has_other_reason)
             continue;
+
         if (w->reason != 0)
             b->reason = w->reason;
         if (w->writes_barrier)
