@@ -122,6 +122,7 @@ static void man_text(struct buf *out, const char *text)
             buf_putc(out, '\n');
             column = 0;
         }
+
         if (column == 0 && (*text == '.' || *text == '\''))
             buf_puts(out, "\\&");
         else if (column != 0)
@@ -132,12 +133,14 @@ static void man_text(struct buf *out, const char *text)
             else
                 buf_putc(out, text[i]);
         column += len + 1;
+
         if (is_sentence_end(text, len)) {
             buf_putc(out, '\n');
             column = 0;
         }
         text = next_word(text, len);
     }
+
     if (column != 0)
         buf_putc(out, '\n');
 }
@@ -155,6 +158,7 @@ static void man_option(struct buf *out, const struct option *row)
     option_bounds(row, bounds);
     buf_printf(out, ".It Ic %s No = Ar %s\n", row->key, row->type->name);
     man_text(out, row->help);
+
     if (bounds[0] != '\0' || row->value != NULL || row->sharing != OPTION_LOCAL)
         buf_puts(out, ".br\n");
     if (bounds[0] != '\0' && strcmp(bounds, row->type->name) != 0)
@@ -165,6 +169,7 @@ static void man_option(struct buf *out, const struct option *row)
         buf_puts(out, "Default: empty.\n");
     if (row->dev_value != NULL)
         buf_printf(out, "With\n.Fl -dev :\n%s.\n", row->dev_value[0] != '\0' ? row->dev_value : "empty");
+
     if (row->is_fixed)
         buf_puts(out, "Changing this option requires a restart.\n");
     if (row->sharing == OPTION_SHARED)

@@ -104,6 +104,7 @@ static int dns_finish(const struct ini_section *s, struct config *c, struct err 
                              "to domains by position",
                              c->dns.zone_files[i], i + 1, c->dns.n_domains);
     }
+
     if (c->dns.n_listen == 0)
         return ini_error(s, "listen", e, "at least one address is required, such as 127.0.0.1:53");
     for (size_t i = 0; i < c->dns.n_listen; i++) {
@@ -111,11 +112,13 @@ static int dns_finish(const struct ini_section *s, struct config *c, struct err 
             return ini_error(s, "listen", e, "cannot serve DNS on the Unix socket %.120s: expected address:port",
                              c->dns.listen[i].text);
     }
+
     rc = verify_ttl(s, c, c->dns.policy.ttl_s, e);
     if (rc == 0)
         rc = verify_zone_domains(s, c, e);
     if (rc != 0 || c->dns.region == NULL)
         return rc;
+
     if (c->n_regions == 0 && c->may_lack_regions)
         return 0;
     return verify_region(s, "region", c, label_fold(c->dns.region, region), e);

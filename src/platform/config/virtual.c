@@ -33,6 +33,7 @@ static int parse_entry(const char *text, const char *service, struct config_virt
             return err_set(e, ERR_BADARG, "invalid tag \"%s\": expected one DNS label, such as primary", tag);
         text = equals + 1;
     }
+
     if (!ip_endpoint_parse(text, &v->at))
         return err_set(e, ERR_BADARG,
                        "invalid address \"%.60s\": expected an IP address and a port, such as 198.18.0.10:80 or "
@@ -43,6 +44,7 @@ static int parse_entry(const char *text, const char *service, struct config_virt
                        "%.60s is a loopback, link-local, multicast, metadata or reserved address; use an unused one, "
                        "such as 198.18.0.10",
                        text);
+
     set_names(v, service, tag);
     return 0;
 }

@@ -56,6 +56,7 @@ static int import_parse(const char *text, struct config_import *out, struct err 
                        "invalid value \"%.60s\": expected skydns:, endpoints: or plain: "
                        "followed by a key prefix, such as skydns:/skydns",
                        text);
+
     const char *keys = colon + 1;
     bool is_names = keys[0] == '=';
     if (is_names)
@@ -68,6 +69,7 @@ static int import_parse(const char *text, struct config_import *out, struct err 
     int rc = verify_keys(text, keys, is_names, e);
     if (rc != 0)
         return rc;
+
     *out = (struct config_import){.form = form, .is_names = is_names};
     strcpy(out->keys, keys);
     return 0;

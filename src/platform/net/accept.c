@@ -81,6 +81,7 @@ static void on_client(struct ev_loop *loop, ev_io *io, int events)
         }
         if (fd < 0)
             return;
+
         l->callbacks.accepted(l->callbacks.arg, fd, &from, len, at->kind);
     }
 }

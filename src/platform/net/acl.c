@@ -82,6 +82,7 @@ void acl_identify(int fd, const struct operator_test *operators, struct access_c
         strcpy(out->address, "unknown");
         return;
     }
+
     if (peer.ss_family == AF_UNIX) {
         struct ucred user = {.uid = (uid_t)-1};
         (void)getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &user, &(socklen_t){sizeof(user)});
@@ -91,6 +92,7 @@ void acl_identify(int fd, const struct operator_test *operators, struct access_c
         out->is_privileged = (user.uid == 0 || user.uid == geteuid()) && user.pid != getpid();
         return;
     }
+
     struct cookie_client from = acl_client(&peer, NULL);
     struct cookie_client to = acl_client(&local, NULL);
     bool is_v4 = from.len == 4;

@@ -169,6 +169,7 @@ void admission_use(struct admission *a, struct admission_entry *entry, enum admi
     list_move(&entry->tenant->entries, &entry->link);
     if (rank <= entry->tenant->rank)
         return;
+
     uint64_t id = entry->source;
     if (token != NULL)
         id = token_id(a, token);
@@ -176,6 +177,7 @@ void admission_use(struct admission *a, struct admission_entry *entry, enum admi
     uint32_t n_own = 0;
     if (own != NULL)
         n_own = own->n;
+
     if (token == NULL && n_own >= a->source_limit)
         return;
     bool needs_place = entry->tenant->rank == RANK_NEW;
@@ -183,6 +185,7 @@ void admission_use(struct admission *a, struct admission_entry *entry, enum admi
         if (!make_room(a, rank, n_own))
             return;
     }
+
     assign(a, entry, rank, id);
 }
 

@@ -314,6 +314,7 @@ static int set_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void *a
         free(w);
         return 0;
     }
+
     if (w == NULL) {
         w = xmalloc(sizeof(*w));
         if (curl_multi_assign(c->multi, fd, w) != CURLM_OK) {
@@ -322,6 +323,7 @@ static int set_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void *a
         }
         w->parent = c;
     }
+
     int events = 0;
     if (what & CURL_POLL_IN)
         events |= EV_READ;

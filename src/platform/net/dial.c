@@ -147,6 +147,7 @@ static int start_connect(struct dial *d, const struct addrinfo *a)
             return -1;
         }
     }
+
     int type = d->is_udp ? SOCK_DGRAM : SOCK_STREAM;
     int fd = socket(a->ai_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0) {
@@ -155,6 +156,7 @@ static int start_connect(struct dial *d, const struct addrinfo *a)
     }
     if (d->is_hidden)
         hide_connection(fd);
+
     int rc = connect(fd, a->ai_addr, a->ai_addrlen);
     if (rc != 0 && errno != EINPROGRESS) {
         set_error(d, errno, dial_strerror(errno));
@@ -284,11 +286,13 @@ int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t t
     struct dial_lookup *l = xcalloc(1, sizeof(*l) + host_size);
     memcpy(l->host, host, host_size);
     snprintf(l->port, sizeof(l->port), "%u", port);
+
     *d =
         (struct dial){.loop = loop, .done = done, .arg = arg, .lookup = l, .deadline = ev_now(loop) + timeout_ms / 1e3};
     ev_io_init(&d->io, on_io, -1, 0);
     ev_timer_init(&d->timer, on_timer, 0., 0.);
     d->io.data = d->timer.data = d;
+
     int rc = start_resolving(d, l, timeout_ms / 1e3);
     if (rc != 0) {
         if (l->found != NULL)
@@ -297,6 +301,7 @@ int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t t
         free(d);
         return rc;
     }
+
     *out = d;
     return 0;
 }

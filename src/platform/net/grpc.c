@@ -380,11 +380,13 @@ static ssize_t read_request(nghttp2_session *h2, int32_t stream, uint8_t *out, s
     struct grpc_call *c = call_of(h2, stream);
     if (c == NULL)
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+
     const uint8_t prefix[PREFIX] = {0, (uint8_t)(c->len >> 24), (uint8_t)(c->len >> 16), (uint8_t)(c->len >> 8),
                                     (uint8_t)c->len};
     size_t n = 0;
     while (n < cap && c->n_sent < PREFIX)
         out[n++] = prefix[c->n_sent++];
+
     size_t left = PREFIX + c->len - c->n_sent;
     size_t more = MIN(left, cap - n);
     if (c->n_sent >= PREFIX && more > 0) {
@@ -392,6 +394,7 @@ static ssize_t read_request(nghttp2_session *h2, int32_t stream, uint8_t *out, s
         c->n_sent += more;
         n += more;
     }
+
     if (c->n_sent < PREFIX + c->len)
         return (ssize_t)n;
     if (!c->is_stream)
@@ -423,6 +426,7 @@ static int submit(struct grpc *g, struct grpc_call *c, const struct grpc_request
         headers[n++] = (nghttp2_nv)NV("grpc-timeout", timeout, NGHTTP2_NV_FLAG_NO_COPY_NAME);
     for (size_t i = 0; i < r->n_headers; i++)
         headers[n++] = (nghttp2_nv)NV(r->headers[i].name, r->headers[i].value, NGHTTP2_NV_FLAG_NONE);
+
     c->stream =
         nghttp2_submit_request(g->h2, NULL, headers, n, &(nghttp2_data_provider){.read_callback = read_request}, c);
     if (nghttp2_session_get_next_stream_id(g->h2) > INT32_MAX) /* Stream IDs are exhausted: force a reconnect. */
@@ -446,10 +450,12 @@ struct grpc_call *grpc_call(struct grpc *g, const struct grpc_request *r, const 
     list_init(&c->ready_link);
     ev_timer_init(&c->deadline, on_deadline, r->timeout_ms / 1e3, 0.);
     c->deadline.data = c;
+
     if (submit(g, c, r) != 0) {
         free(c);
         return NULL;
     }
+
     list_push(&g->calls, &c->link);
     grpc_wire_resume(g);
     if (r->timeout_ms != 0) {
@@ -475,6 +481,7 @@ static int session_new(struct grpc *g)
         {NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
         {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, STREAM_BYTES},
     };
+
     nghttp2_session_callbacks *callbacks;
     if (nghttp2_session_callbacks_new(&callbacks) != 0)
         return ERR_NOMEM;
@@ -483,6 +490,7 @@ static int session_new(struct grpc *g)
     nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame);
     nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, on_sent);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_close);
+
     int rc = nghttp2_session_client_new(&g->h2, callbacks, g);
     nghttp2_session_callbacks_del(callbacks);
     if (rc == 0)

@@ -138,6 +138,7 @@ static void flush(struct grpc *g)
         }
         if (g->out.len == 0)
             break;
+
         ssize_t n = transport_write(g->io.fd, g->tls_conn, g->out.data + g->out_at, g->out.len - g->out_at, &e);
         if (n < 0) {
             fail(g, ERR_UNAVAILABLE, e.text);
@@ -147,6 +148,7 @@ static void flush(struct grpc *g)
         g->out_at += (size_t)n;
     }
     set_interest(g);
+
     bool has_session_ended = nghttp2_session_want_read(g->h2) == 0 && nghttp2_session_want_write(g->h2) == 0;
     if (!has_session_ended)
         return;

@@ -59,6 +59,7 @@ static int dump(struct open_ports *l, int fd, uint8_t family, int protocol)
     };
     if (send(fd, &request, sizeof(request), 0) < 0)
         return errno;
+
     for (;;) {
         struct nlmsghdr part[DUMP_PART_MAX / sizeof(struct nlmsghdr)];
         ssize_t len = recv(fd, part, sizeof(part), 0); /* The previous call has made the kernel prepare it. */

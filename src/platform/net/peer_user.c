@@ -88,6 +88,7 @@ static bool find_socket(const struct sockaddr_storage *from, const struct sockad
     } reply;
     copy_endpoint(from, request.body.id.idiag_src, &request.body.id.idiag_sport);
     copy_endpoint(to, request.body.id.idiag_dst, &request.body.id.idiag_dport);
+
     int fd = socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_SOCK_DIAG);
     if (fd < 0)
         return false;
@@ -97,6 +98,7 @@ static bool find_socket(const struct sockaddr_storage *from, const struct sockad
     close(fd);
     if (len != (ssize_t)sizeof(reply) || reply.header.nlmsg_type != SOCK_DIAG_BY_FAMILY)
         return false;
+
     *out = reply.body;
     return true;
 }

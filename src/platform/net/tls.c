@@ -206,6 +206,7 @@ static int load(struct tls *t, struct err *e)
         SSL_CTX_free(ctx);
         return err_set(e, ERR_NOMEM, "cannot start TLS: out of memory");
     }
+
     SSL_CTX_set_default_passwd_cb(ctx, no_passphrase);
     int bad_file = load_files(ctx, t);
     if (bad_file != FILES) {
@@ -214,12 +215,14 @@ static int load(struct tls *t, struct err *e)
         SSL_CTX_free(ctx);
         return rc;
     }
+
     SSL_CTX_set_verify(ctx, t->is_insecure ? SSL_VERIFY_NONE : SSL_VERIFY_PEER, NULL);
     SSL_CTX_set_cert_verify_callback(ctx, verify_servers_only, NULL);
     if (t->is_probe)
         tls_accept_old_servers(ctx, t->is_insecure);
     else
         tls_prefer_x25519(ctx);
+
     SSL_CTX_set_mode(ctx,
                      SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);
     if (t->is_resp) { /* RESP detects truncation itself. A peer must not cause unbounded work within one read. */
@@ -228,6 +231,7 @@ static int load(struct tls *t, struct err *e)
         SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
         SSL_CTX_set_num_tickets(ctx, 0);
     }
+
     SSL_CTX_free(t->ctx);
     t->ctx = ctx;
     return 0;

@@ -30,6 +30,7 @@ int daemonize_begin(int *fd, struct err *e)
     int ends[2];
     if (pipe2(ends, O_CLOEXEC) != 0)
         return err_set(e, ERR_IO, "cannot daemonize: %s", strerror(errno));
+
     pid_t child = fork();
     if (child < 0)
         return err_set(e, ERR_IO, "cannot daemonize: %s", strerror(errno));
@@ -39,6 +40,7 @@ int daemonize_begin(int *fd, struct err *e)
     }
     close(ends[0]);
     (void)setsid();
+
     /* Become a child of init now. Otherwise systemd does not wait for the server to stop, and sends SIGKILL. */
     pid_t parent = getpid();
     child = fork();
@@ -46,6 +48,7 @@ int daemonize_begin(int *fd, struct err *e)
         _exit(EXIT_SUCCESS);
     while (child == 0 && getppid() == parent)
         usleep(1000);
+
     *fd = ends[1];
     return 0;
 }

@@ -277,6 +277,7 @@ static int spawn(struct child_process *j, const struct program_job *job)
         close(input);
         return rc;
     }
+
     j->pid = program_child_fork(job->program, job->env, input, ends[1]);
     int rc = j->pid < 0 ? -errno : 0;
     close(input);
@@ -287,6 +288,7 @@ static int spawn(struct child_process *j, const struct program_job *job)
         close(ends[0]);
         return rc;
     }
+
     j->pipe = ends[0];
     return 0;
 }
@@ -295,6 +297,7 @@ int program_start(struct program_runner *r, const struct program_job *job, struc
 {
     if (r->n_stuck >= STUCK_MAX)
         return err_set(e, ERR_IO, "%u killed child processes have not exited yet", r->n_stuck);
+
     struct child_process *j = xmalloc(sizeof(*j));
     *j = (struct child_process){
         .runner = r,
@@ -305,11 +308,13 @@ int program_start(struct program_runner *r, const struct program_job *job, struc
         .timeout_ms = job->timeout_ms,
     };
     list_init(&j->link);
+
     int rc = spawn(j, job);
     if (rc != 0) {
         free(j);
         return err_set(e, ERR_IO, "cannot start a process: %s", strerror(-rc));
     }
+
     list_push(&r->running, &j->link);
     start_watchers(j);
     return 0;

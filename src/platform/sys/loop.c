@@ -149,6 +149,7 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
     /* Clients that cannot connect fall silent, which causes more work, so a busy loop must not starve them. */
     slices_match(&t->slices[SLICES_HANDSHAKE], clock_mono_ms() - t->time.mono_ms);
     slices_run(&t->slices[SLICES_HANDSHAKE]);
+
     uint64_t next_ms = t->callbacks.next_ms(t->callbacks.arg);
     uint64_t spent_ms = clock_mono_ms() - t->time.mono_ms;
     record_duration(t, spent_ms);
@@ -156,6 +157,7 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
         t->behind_ms = 0;
     else if (t->behind_ms == 0)
         t->behind_ms = t->time.now_ms;
+
     uint64_t sleep_ms = time_to_sleep_ms(t, next_ms, spent_ms);
     if (t->behind_ms != 0) /* A sleep after one slow iteration must not count as being behind. */
         sleep_ms = 0;

@@ -29,9 +29,11 @@ void sd_notify_send_fd(const char *state, int attached)
     memcpy(un.sun_path, path, strlen(path));
     if (path[0] == '@')
         un.sun_path[0] = '\0';
+
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0)
         return;
+
     socklen_t len = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(path));
     _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(int))] = {0};
     struct iovec iov = {.iov_base = (void *)(uintptr_t)state, .iov_len = strlen(state)};
@@ -43,6 +45,7 @@ void sd_notify_send_fd(const char *state, int attached)
         *c = (struct cmsghdr){.cmsg_len = CMSG_LEN(sizeof(int)), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
         memcpy(CMSG_DATA(c), &attached, sizeof(int));
     }
+
     (void)sendmsg(fd, &h, MSG_NOSIGNAL);
     close(fd);
 }

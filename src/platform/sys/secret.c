@@ -31,6 +31,7 @@ static int load_fd(int fd, const char *path, const char *option, size_t max, cha
         return fail(path, option, e);
     if ((st.st_mode & (S_IRWXO | S_IWGRP)) != 0)
         return err_set(e, ERR_BADARG, "%s %s is accessible to other users; run chmod 0640 %s", option, path, path);
+
     struct buf text;
     buf_init(&text, max);
     buf_reserve(&text, max); /* A buffer that grows would leave copies of the secret in the heap. */

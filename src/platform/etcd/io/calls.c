@@ -280,6 +280,7 @@ static void on_watch_message(const struct etcd_caller *k, struct etcd_bytes mess
         on_watch_cancelled(k, &update);
         return;
     }
+
     etcd_rpc_established(w->rpc);
     /* Skip the events before `next`, which call_watch has requested in addition. */
     while (update.n > 0 && update.events[0].kv.mod_revision < w->next) {
@@ -288,6 +289,7 @@ static void on_watch_message(const struct etcd_caller *k, struct etcd_bytes mess
     }
     if (update.n == 0)
         return;
+
     w->next = update.events[update.n - 1].kv.mod_revision + 1;
     w->handler.events(w->handler.arg, &update.header, update.events, update.n); /* The callback may free `w`. */
 }

@@ -190,6 +190,7 @@ static void send_rpc(struct etcd_rpc *r, struct etcd_endpoint *p)
     const struct etcd_method *method = r->caller.method;
     struct grpc_header headers[GRPC_HEADERS_MAX];
     struct grpc_request request = {.path = method->path, .message = r->message, .len = r->len, .headers = headers};
+
     uint64_t now_ms = clock_mono_ms();
     if (method->on_message != NULL) {
         request.is_stream = true;
@@ -202,9 +203,11 @@ static void send_rpc(struct etcd_rpc *r, struct etcd_endpoint *p)
     }
     if (!cstr_is_empty(c->token))
         headers[request.n_headers++] = (struct grpc_header){"token", c->token};
+
     r->call = grpc_call(p->grpc, &request, &(struct grpc_handler){.arg = r, .message = on_message, .ended = on_ended});
     if (r->call == NULL) /* nghttp2 has refused it: the call stays in the waiting list. */
         return;
+
     r->endpoint = p;
     r->token_serial = c->token_serial;
     list_move(&c->sent, &r->link);
@@ -239,10 +242,12 @@ struct etcd_rpc *etcd_rpc_start(const struct etcd_caller *k, struct etcd_bytes m
         memcpy(r->message, message.data, message.len);
     list_init(&r->link);
     list_push(&c->waiting, &r->link);
+
     ev_timer_init(&r->timer, on_timer, o->timeout_ms / 1e3, 0.);
     r->timer.data = r;
     ev_now_update(c->loop); /* Count the timeout from now, not from the start of this event loop iteration. */
     ev_timer_start(c->loop, &r->timer);
+
     struct etcd_endpoint *p = ready_endpoint(r);
     if (p != NULL)
         send_rpc(r, p);

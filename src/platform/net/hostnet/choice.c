@@ -279,11 +279,13 @@ bool hostnet_follow_listeners(const struct hostnet *h, struct hostnet_listeners 
         else if (hostnet_ip_equal(&ip, previous))
             is_previous_away = true;
     }
+
     if (c.best == NULL) {
         if (is_previous_away)
             *choice = (struct hostnet_choice){.basis = HOSTNET_BY_MEMORY, .ip = *previous};
         return is_previous_away;
     }
+
     *choice = (struct hostnet_choice){.basis = HOSTNET_BY_LISTENER, .ip = c.best->ip, .link = c.best->link};
     if (c.rival != NULL)
         choice->rival = c.rival->ip;
