@@ -303,11 +303,13 @@ static bool deliver_replies(struct core *c, const struct loop_time *t)
         c->retry_ms = t->now_ms + RETRY_MS;
         return false;
     }
+
     size_t n = c->queue.n;
     size_t n_kept = 0;                           /* Rejected store operations stay at the front of the queue. */
     struct effect_texts *texts = c->queue.texts; /* Detach these replies' messages; new replies get a new block. */
     c->queue.texts = NULL;
     bool is_stalled = n > 0 && c->callbacks.is_stalled != NULL && c->callbacks.is_stalled(c->callbacks.arg);
+
     for (size_t i = 0; i < n; i++) {
         struct effect x = c->queue.items[i]; /* Copied, because the handler may reallocate the vector. */
         if (x.type != EFFECT_REPLY) {
@@ -320,6 +322,7 @@ static bool deliver_replies(struct core *c, const struct loop_time *t)
         spec_unref(x.u.reply.spec);
     }
     effect_texts_free(texts);
+
     if (n_kept < n) /* Close the gap before the effects that the handlers have added. */
         memmove(&c->queue.items[n_kept], &c->queue.items[n], (c->queue.n - n) * sizeof(c->queue.items[0]));
     c->queue.n -= n - n_kept;
@@ -510,6 +513,7 @@ void core_tick(struct core *c, const struct loop_time *t)
     c->has_work = false;
     c->retry_ms = 0;
     report_all_rejected(c, t);
+
     bool is_done = process_updates(c, UPDATES_PER_TICK, t);
     if (registry_next_ms(c->deps.registry) <= t->now_ms) {
         /* Run one batch of timers even if store updates remain, so that leases expire on time; core_next_ms reports
@@ -518,16 +522,19 @@ void core_tick(struct core *c, const struct loop_time *t)
         if (is_done)
             is_done = process_updates(c, UPDATES_PER_TICK, t);
     }
+
     if (!is_done || c->n_rejected > 0)
         c->has_work = true;
     if (!deliver_replies(c, t))
         c->has_work = true;
     c->n_writes = 0;
     shrink_queue(c);
+
     if (c->has_changes) {
         c->has_changes = false;
         c->callbacks.changed(c->callbacks.arg);
     }
+
     start_probes(c, t);
     run_suspicion_tasks(c, t);
 }

@@ -504,6 +504,7 @@ bool suspicions_next_task(struct suspicions *s, uint64_t now_ms, struct suspicio
             .action = port->action, .job.instance = port->instance, .key = port->address->node.hash};
         return true;
     }
+
     s->now_ms = now_ms;
     handle_late_heartbeats(s, now_ms);
     for (struct wheel_entry *timer; (timer = wheel_pop(&s->pauses, now_ms)) != NULL;) {
@@ -513,12 +514,14 @@ bool suspicions_next_task(struct suspicions *s, uint64_t now_ms, struct suspicio
         else
             fair_push(w->client->share, &w->waiting);
     }
+
     if (fair_is_empty(&s->waiting))
         return false;
     if (!bucket_admit(&s->bucket_empty_us, SYN_GAP_US, SYN_BURST, now_ms * 1000)) {
         s->resume_ms = now_ms + WHEEL_TICK_MS;
         return false;
     }
+
     out->action = SUSPICION_PROBE;
     start_syn(s, CONTAINER_OF(fair_pop(&s->waiting), struct address_watch, waiting), now_ms, &out->job);
     return true;

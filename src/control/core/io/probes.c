@@ -259,6 +259,7 @@ static int verify_targets(void *arg, const struct event *ev, struct err *e)
         job.check_spec = &job.spec->more->checks[k];
         if (job.check_spec->type == CHECK_TTL)
             continue;
+
         refresh_guard(p);
         target_init(&t, &job, &p->guard);
         const char *address = target_address(&t, t.host);
@@ -268,6 +269,7 @@ static int verify_targets(void *arg, const struct event *ev, struct err *e)
         const char *denial = target_denial(&t, address, t.port);
         if (denial == NULL)
             continue;
+
         bool misses_instance = host_is_loopback(address) && !host_is_loopback(t.instance);
         return err_set(e, ERR_BADARG, "check \"%.100s\" is %s%s", check_label(job.check_spec, label), denial,
                        misses_instance ? "; to probe the instance, omit the host, as in tcp://:PORT" : "");

@@ -192,6 +192,7 @@ static enum port_event judge(struct port_check *p, const struct own_endpoints *o
         port_check_learn(p, found);
         return PORT_LEARNED;
     }
+
     bool needs_udp = p->listener == LISTENER_UDP || p->is_udp; /* A kernel may be able to list only TCP sockets. */
     int os_errno = needs_udp ? scan->udp.os_errno : scan->tcp.os_errno;
     if (os_errno != 0) {
@@ -200,12 +201,14 @@ static enum port_event judge(struct port_check *p, const struct own_endpoints *o
                  strerror(os_errno));
         return warn_once(p);
     }
+
     if (p->listener == LISTENER_NONE) {
         char endpoint[IP_ENDPOINT_TEXT_MAX];
         snprintf(p->note, sizeof(p->note), "no program has listened on %s yet",
                  ip_endpoint_text(own->items[0], endpoint));
         return ++p->n_misses < WARNING_MISSES ? PORT_UNCHANGED : warn_once(p);
     }
+
     if (are_all_refused(own))
         return apply_result(p, true, "connection refused; the port has lost its listener", now_ms);
     return apply_result(p, false, "the port has lost its listener, but does not refuse connections", now_ms);

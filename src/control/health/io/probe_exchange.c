@@ -158,6 +158,7 @@ static void on_stream_data(struct ev_loop *loop, ev_io *io, int events)
         wait_for(x, stream_events(x, EV_READ), on_stream_data);
         return;
     }
+
     buf_append(response, part, (size_t)len);
     if (matches(x, response->data, response->len, searched_len))
         finish(x, result_passing(MATCH));
@@ -187,6 +188,7 @@ static void on_stream_ready(struct ev_loop *loop, ev_io *io, int events)
         }
         x->sent_len += (size_t)len;
     }
+
     if (has_match(x))
         on_stream_data(loop, io, events);
     else
@@ -294,6 +296,7 @@ int probe_exchange_start(struct probe_exchange *p, const struct probe_job *job, 
     *x = (struct exchange_attempt){.prober = p, .probe = job->probe, .spec = job->check_spec, .target = *target};
     x->timeout_ms = job->check_spec->timeout_ms;
     x->started_ms = clock_mono_ms();
+
     bool is_udp = x->spec->type == CHECK_UDP;
     const char *host = target_address(target, target->host);
     if (is_udp && strcasecmp(host, "localhost") == 0) /* No failed handshake would select the next address. */
@@ -307,11 +310,13 @@ int probe_exchange_start(struct probe_exchange *p, const struct probe_job *job, 
     if (is_udp)
         dial_use_udp(x->dial);
     dial_set_filter(x->dial, target_filter, &x->target);
+
     ev_io_init(&x->io, NULL, -1, 0);
     ev_timer_init(&x->timeout, on_timeout, x->timeout_ms / 1e3, x->timeout_ms / 1e3);
     ev_set_priority(&x->timeout, EV_MINPRI); /* After a stall, a pending response or error must win over the timeout. */
     x->io.data = x->timeout.data = x;
     ev_timer_start(p->loop, &x->timeout);
+
     list_push(&p->running, &x->link);
     return 0;
 }

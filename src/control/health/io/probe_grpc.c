@@ -211,10 +211,12 @@ static void on_ended(void *arg, const struct grpc_end *end)
     char text[ERR_TEXT_MAX];
     int status = status_of(end);
     keep_connection(p);
+
     if (status == SERVING) {
         finish(p, result_passing("SERVING"));
         return;
     }
+
     if (status == SERVICE_UNKNOWN)
         snprintf(text, sizeof(text), "unknown gRPC service \"%.128s\"", p->spec->path);
     else if (end->status == GRPC_UNIMPLEMENTED)
@@ -225,6 +227,7 @@ static void on_ended(void *arg, const struct grpc_end *end)
         snprintf(text, sizeof(text), "the gRPC health status is neither SERVING nor NOT_SERVING");
     else
         snprintf(text, sizeof(text), "gRPC status %d", (int)end->status);
+
     struct probe_result result = result_error(text);
     if (status == NO_STATUS && end->status != GRPC_UNIMPLEMENTED)
         result.detail = end->reason;
@@ -328,19 +331,23 @@ static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct 
                              .buffer_max = RESPONSE_MAX};
     if (check_option(spec, "sni", sni) > 0)
         o.server_name = sni;
+
     uint64_t key = connection_key(p, &o);
     struct connection *c = find_connection(p, key, job->must_reconnect);
     if (c != NULL)
         return reuse_connection(p, c, e);
+
     int rc = get_tls(g, spec, &o.tls, e);
     if (rc != 0)
         return rc;
+
     c = xmalloc(sizeof(*c));
     *c = (struct connection){.prober = g, .probe = p, .key = key, .endpoint = job->endpoint};
     ev_init(&c->expiry, on_expiry);
     c->expiry.data = c;
     p->connection = c;
     g->connections->n++;
+
     struct grpc_callbacks callbacks = {.arg = c, .opened = on_opened, .closed = on_closed};
     rc = grpc_new(&o, &callbacks, &c->grpc);
     if (rc != 0)
@@ -356,11 +363,13 @@ int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, const st
     pb__health_check_request__init(&m);
     m.service = (char *)(uintptr_t)job->check_spec->path;
     p->len = pb__health_check_request__pack(&m, p->request);
+
     p->prober = g;
     p->target = *target;
     p->id = job->probe;
     p->started_ms = clock_mono_ms();
     p->spec = job->check_spec;
+
     double timeout_s = job->check_spec->timeout_ms / 1e3;
     ev_timer_init(&p->timeout, on_timeout, timeout_s, timeout_s);
     connect_watch_init(&p->connect, &connect_callbacks, p);
@@ -368,6 +377,7 @@ int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, const st
     ev_now_update(g->loop); /* libev's cached time may be stale in a long event loop iteration */
     ev_timer_start(g->loop, &p->timeout);
     connect_watch_start(&p->connect, g->loop, job);
+
     list_push(&g->running, &p->link);
     int rc = open_probe(g, job, p, e);
     if (rc != 0)

@@ -107,6 +107,7 @@ static struct probe_result failure_of(const struct probe_transfer *t, CURLcode c
     }
     if (code == CURLE_GOT_NOTHING)
         return result_error("connection closed without a response");
+
     int os_errno = transfer_errno(t);
     if (code == CURLE_COULDNT_CONNECT && os_errno == ECONNREFUSED && t->is_unanswered)
         os_errno = DIAL_REJECTED;
@@ -115,6 +116,7 @@ static struct probe_result failure_of(const struct probe_transfer *t, CURLcode c
     bool has_lost_connection = code == CURLE_RECV_ERROR || code == CURLE_SEND_ERROR;
     if (has_lost_connection && strstr(t->error, strerror(os_errno)) != NULL) /* Only the wording depends on this. */
         return result_error(dial_strerror(os_errno));
+
     snprintf(summary, CHECK_OUTPUT_MAX, "%s", t->error[0] != '\0' ? t->error : curl_easy_strerror(code));
     if (code == CURLE_OUT_OF_MEMORY || code == CURLE_FAILED_INIT)
         return result_unknown(summary);
@@ -379,6 +381,7 @@ static CURLcode follow(struct probe_net *n, struct probe_transfer *t, long statu
         return CURLE_OPERATION_TIMEDOUT;
     if (r->n_redirects == r->spec->redirects)
         return set_error(t, CURLE_TOO_MANY_REDIRECTS, "too many redirects");
+
     int rc = request_redirect(r, status, location);
     if (rc == ERR_BADARG)
         return set_error(t, CURLE_URL_MALFORMAT, "redirect to a location that is not an HTTP or HTTPS URL");
@@ -388,6 +391,7 @@ static CURLcode follow(struct probe_net *n, struct probe_transfer *t, long statu
         target_redirected(&r->target, address);
     if (rc != 0)
         return CURLE_OUT_OF_MEMORY;
+
     if (lookups_at_limit(n->lookups, r->target.client, now_ms) && target_needs_lookup(&r->target, r->host))
         return set_error(t, CURLE_FAILED_INIT, LOOKUPS_STALLED);
     if (transfer_start(n, t, now_ms) != 0)
@@ -581,12 +585,14 @@ int probe_net_start(struct probe_net *n, const struct probe_job *job, const stru
     if (t == NULL)
         return err_set(e, ERR_NOMEM, "cannot start the request: out of memory");
     list_push(&n->running, &t->link);
+
     t->probe = job->probe;
     bool may_persist = job->check_spec->is_adaptive && !is_connect_only(job->check_spec) && job->endpoint != 0;
     if (may_persist)
         t->persistent = persistent_begin(&n->pool, job->endpoint);
     t->must_reconnect = job->must_reconnect;
     t->deadline_ms = now_ms + job->check_spec->timeout_ms;
+
     t->request = (struct probe_request){.spec = job->check_spec, .target = *target};
     int rc = request_init(&t->request);
     if (rc == 0)
@@ -595,6 +601,7 @@ int probe_net_start(struct probe_net *n, const struct probe_job *job, const stru
         watch_connect(n, t, job);
         return 0;
     }
+
     transfer_release(n, t);
     return err_set(e, rc, "cannot start the request: %s", rc == ERR_NOMEM ? "out of memory" : "invalid URL");
 }

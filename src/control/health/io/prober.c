@@ -103,15 +103,18 @@ int prober_start(struct prober *p, const struct probe_job *job, struct err *e)
         return start_script(p, job, &target, e);
     if (type == CHECK_TTL)
         return err_set(e, ERR_BADARG, "cannot probe checks of type %s", check_type_name(type));
+
     bool needs_lookup = target_needs_lookup(&target, target.host);
     if (needs_lookup && lookups_at_limit(&p->lookups, target.client, clock_mono_ms()))
         return err_set(e, ERR_LIMIT, LOOKUPS_STALLED);
+
     if (type == CHECK_UDP || job->check_spec->has_stream_payload)
         return probe_exchange_start(p->exchange, job, &target, e);
     if (type == CHECK_TCP && !needs_lookup)
         return probe_tcp_start(&p->tcp, job, &target, e);
     if (type == CHECK_GRPC || type == CHECK_GRPCS)
         return probe_grpc_start(p->grpc, job, &target, e);
+
     int rc = probe_net_start(p->net, job, &target, e);
     if (rc != ERR_BADARG)
         return rc;
@@ -143,6 +146,7 @@ int prober_new(const struct prober_options *o, struct prober **out, struct err *
 {
     if (o->ca_file != NULL && access(o->ca_file, R_OK) != 0)
         return err_set(e, ERR_BADARG, "[health] ca_file %s: %s", o->ca_file, strerror(errno));
+
     struct prober *p = xcalloc(1, sizeof(*p));
     *p = (struct prober){.loop = o->loop, .guard = o->guard, .done = o->done, .arg = o->arg};
     p->tcp = (struct probe_tcp){.loop = o->loop, .done = o->done, .arg = o->arg};
@@ -151,6 +155,7 @@ int prober_new(const struct prober_options *o, struct prober **out, struct err *
     list_init(&p->results);
     ev_timer_init(&p->result_timer, deliver_results, 0., 0.);
     p->result_timer.data = p;
+
     struct prober_options options = *o;
     options.lookups = &p->lookups;
     options.idle = &p->idle;
@@ -158,11 +163,13 @@ int prober_new(const struct prober_options *o, struct prober **out, struct err *
     p->net = probe_net_new(&options);
     p->grpc = probe_grpc_new(&options);
     p->exchange = probe_exchange_new(&options);
+
     int rc = prober_set_scripts(p, o->scripts, o->n_scripts, e);
     if (rc != 0) {
         prober_free(p);
         return rc;
     }
+
     *out = p;
     return 0;
 }
