@@ -130,6 +130,7 @@ static struct alert *record_event(struct alert_tracker *tracker, struct alert *a
 {
     struct alert_event *event = &update->event;
     bool is_failure = alert_kind_is_failure(event->kind);
+
     if (!update->skips_history) { /* Numbers must increase, also between changes of the registry. */
         event->number = MAX(event->number, tracker->history.last + 1);
         if (alert != NULL)
@@ -137,11 +138,13 @@ static struct alert *record_event(struct alert_tracker *tracker, struct alert *a
     }
     if (!is_failure && alert != NULL)
         event->since_us = alert->began_us;
+
     struct alert_record *r = alert_record_new(event, update->spec);
     if (!update->skips_history) {
         recent_events_append(&tracker->history, r);
         tracker->has_new_events = true;
     }
+
     if (alert == NULL)
         return alerts_add(&tracker->alerts, r);
     if (is_failure && !alert_is_active(alert)) { /* A resolved alert is raised again. */
@@ -351,6 +354,7 @@ static void verify_alert(struct alert_tracker *tracker, struct alert *alert, uin
         alerts_remove(&tracker->alerts, alert); /* a self-check would have reported the fault again if it persisted */
         return;
     }
+
     struct occasion o = occasion_now(tracker, saved->service, wall_us);
     o.is_verdict_overdue = alert->end_reason != NULL; /* Nobody expects a replacement any more. */
     const struct instance *i = instance_of(tracker, saved);
@@ -358,6 +362,7 @@ static void verify_alert(struct alert_tracker *tracker, struct alert *alert, uin
     bool is_service_gone = saved->subject == NULL && o.service->n_registered == 0;
     bool has_other_cause = o.service->policy.min_instances > 0 || !list_is_empty(&alert->group->losses);
     bool is_cause_known = has_other_cause || (alert->is_recalled && alert->end_reason == NULL);
+
     if (i != NULL) {
         char reason[CHECKS_REASON_MAX];
         judge_instance(tracker, &o, i, checks_reason(i->checks, reason));

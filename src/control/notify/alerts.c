@@ -263,10 +263,12 @@ struct alert *alerts_add(struct alert_table *table, struct alert_record *r)
     size_t len = make_key(r->event.service, r->event.subject, key);
     struct alert *alert = xmalloc(sizeof(*alert) + len + 1);
     *alert = (struct alert){.newest = r, .began_us = r->event.wall_us, .severity = r->event.severity};
+
     alert->share = share_for(table, r, false);
     if (r->event.service != NULL)
         join_group(table, alert, r->event.service);
     memcpy(alert->key, key, len + 1);
+
     list_init(&alert->link);
     list_init(&alert->evictable);
     list_init(&alert->looping);
@@ -274,6 +276,7 @@ struct alert *alerts_add(struct alert_table *table, struct alert_record *r)
     list_init(&alert->in_group);
     list_init(&alert->merged);
     list_init(&alert->in_host);
+
     sort_into_group(alert);
     map_insert(&table->by_key, &alert->by_key, hash_bytes(key, len, table->hash_key));
     fair_occupy(alert->share, &alert->in_share, r->n_slots);

@@ -93,11 +93,13 @@ static bool next_alert(const struct announcement *a, const struct notify *n, con
         char *text = is_delegated ? line + strlen(DELEGATED_WORD) : line;
         if (sscanf(text, "alert %1u %n", &severity, &subject_at) != 1 || severity > SEVERITY_CRITICAL)
             continue;
+
         char *subject = text + subject_at;
         size_t len = strcspn(subject, "\t");
         if (len == 0 || len >= ANNOUNCED_SUBJECT_SIZE || subject[len] != '\t')
             continue;
         subject[len] = '\0';
+
         *out = (struct condition){.subject = subject,
                                   .severity = (enum alert_severity)severity,
                                   .is_cluster_wide = true,

@@ -146,21 +146,25 @@ static void list_events(struct notify *n, const struct notify_receiver *to, stru
         n_listed = MIN(n_all, NOTIFY_LISTED);
     free(n->listed);
     n->listed = xcalloc(n_listed, sizeof(*n->listed));
+
     uint32_t n_detail_slots = 0;
     for (size_t i = 0; i < n_listed; i++) {
         const struct alert_record *r = all[i]->newest;
         n->listed[i] = r->event;
+
         bool has_large_spec = r->event.spec != NULL && r->n_slots > 1;
         if (has_large_spec) {
             n_detail_slots += r->n_slots - 1;
             if (n_detail_slots > DETAIL_SLOTS_MAX)
                 n->listed[i].spec = NULL;
         }
+
         if (to->omits_details) { /* The receiver has rejected a message, so omit all client text except names. */
             n->listed[i].reason = "";
             n->listed[i].spec = NULL;
         }
     }
+
     m->events = n->listed;
     m->n_events = n_listed;
 }

@@ -46,10 +46,12 @@ static void put_quoted(const struct buf *text, struct buf *out)
             column = 0;
             continue;
         }
+
         if (column + encoded_len > QUOTED_LINE_MAX - 1) { /* leave room for the '=' of a soft line break */
             buf_puts(out, "=\r\n");
             column = 0;
         }
+
         bool ends_line = i + 1 == text->len || text->data[i + 1] == '\n';
         if (needs_encoding(c, column == 0, ends_line)) {
             buf_printf(out, "=%02X", c);
@@ -180,6 +182,7 @@ static void put_alert(const struct notify_message *m, const struct alert_event *
     char summary[NOTIFY_SUMMARY_MAX];
     struct notify_message one = {.events = event, .n_events = 1, .n_services = event->service != NULL};
     one.n_by_kind[event->kind] = 1;
+
     json_open(j, NULL, '{');
     json_open(j, "labels", '{');
     json_text(j, "alertname", labels.name);
@@ -187,11 +190,13 @@ static void put_alert(const struct notify_message *m, const struct alert_event *
     put_optional(j, "service", event->service);
     put_optional(j, "instance", event->subject);
     json_close(j, '}');
+
     json_open(j, "annotations", '{');
     put_optional(j, "summary", notify_summary(&one, summary));
     put_optional(j, "description", event->reason);
     put_optional(j, "sender", m->sender);
     json_close(j, '}');
+
     bool is_resolved = event->severity == SEVERITY_INFO;
     if (is_resolved) {
         if (event->since_us != 0) /* The wall clock can step backwards, and startsAt must not be later than endsAt. */

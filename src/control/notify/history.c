@@ -83,14 +83,17 @@ static void write_chunk(struct history *h)
         alert_line_write(event, &value);
         last_number = event->number;
     }
+
     save_chunk(h, h->chunk, value.data, value.len);
     h->saved = last_number;
+
     if (!has_room_for_line(&value)) {
         h->from = last_number;
         h->chunk++;
         if (h->chunk >= HISTORY_CHUNKS)
             save_chunk(h, h->chunk - HISTORY_CHUNKS, NULL, 0);
     }
+
     buf_fini(&value);
 }
 

@@ -107,6 +107,7 @@ void alert_tracker_judge_host(struct alert_tracker *tracker, const char *address
     struct alert *alert = find_host_alert(tracker, address);
     bool is_gone = host == NULL || host->n_instances == 0;
     bool is_heard = !is_gone && !host_is_silent(host);
+
     if (alert != NULL && is_heard) { /* What has not returned with it needs its own alert. */
         LIST_FOR_EACH_SAFE (struct alert, part, &alert->merged, in_host)
             if (!is_returning(tracker, part))
@@ -114,10 +115,12 @@ void alert_tracker_judge_host(struct alert_tracker *tracker, const char *address
     }
     if (alert != NULL && (!is_gone || alert->end_reason != NULL))
         alert->has_lost_parts = false;
+
     if (alert != NULL && !list_is_empty(&alert->merged)) {
         alerts_set_unverified(&tracker->alerts, alert, false);
         return;
     }
+
     struct alert_event event = {.kind = ALERT_DEGRADED, .wall_us = wall_us};
     if (is_gone) {
         if (!is_raised(alert) || !alert->has_lost_parts)

@@ -506,6 +506,7 @@ static void judge(struct host_reports *all, bool is_leader)
 {
     struct lookup_counts counts = {.n_hosts = 0};
     all->judge_ms = now_ms(all) + JUDGE_MS;
+
     MAP_FOR_EACH_SAFE (struct report_record, h, &all->records, node) {
         if (has_renewed_instances(all, h))
             note_presence(all, h);
@@ -518,12 +519,14 @@ static void judge(struct host_reports *all, bool is_leader)
             delete_record(all, h);
         }
     }
+
     judge_shared_fault(all, &counts);
     if (counts.example != NULL) {
         MAP_FOR_EACH (const struct report_record, h, &all->records, node)
             if (has_lasting_fault(all, h) && may_be_present(all, h))
                 judge_single_fault(all, h);
     }
+
     judge_files(all);
     end_other_alerts(all);
 }

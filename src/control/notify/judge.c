@@ -367,6 +367,7 @@ static struct service_facts gather_facts(const struct alert_table *table, const 
     };
     if (group == NULL)
         return f;
+
     bool has_fatal_loss = !list_is_empty(&group->losses) && !group->has_outlived_losses;
     if (has_fatal_loss || !list_is_empty(&group->failures) || !list_is_empty(&group->shortages))
         f.has_failure = true;
@@ -390,14 +391,17 @@ static enum alert_kind reach_verdict(struct alert_tracker *tracker, const struct
         alert->has_removed_instance = is_lasting && (alert->has_removed_instance || o->is_removed_by_check);
         facts.has_failure |= alert->has_removed_instance;
     }
+
     bool serves_only_critical = facts.n_healthy == 0 && o->service->n_chosen > 0;
     if (awaits_outage(tracker, o, "", serves_only_critical && !was_down))
         return ALERT_SERVICE_UP;
+
     enum service_verdict verdict = service_verdict(facts);
     if (verdict == VERDICT_PENDING)
         allowance_begin_name(&tracker->allowances, ALLOWANCE_VERDICT, o->name, "", o->wall_us);
     else
         allowance_end(&tracker->allowances, pending);
+
     if (verdict == VERDICT_DOWN || (verdict == VERDICT_PENDING && was_down))
         return ALERT_SERVICE_DOWN;
     return facts.n_healthy > 0 ? ALERT_SERVICE_UP : ALERT_REMOVED;
@@ -529,11 +533,13 @@ void alert_tracker_change(struct alert_tracker *tracker, const struct registry_c
         .is_removed_by_check = change->kind == CHANGE_REMOVED,
     };
     CSTR_COPY(o.name, o.service->name);
+
     char reason[CHECKS_REASON_MAX], failure[REASON_MAX];
     if (is_critical_change(change) && o.service->n_healthy == 0) {
         describe_failure(o.spec, change_health_reason(change, reason), failure);
         o.failure = failure;
     }
+
     if (change->instance != NULL && spec_is_from_consul(o.spec)) {
         /* Consul's own monitoring covers it. It only counts towards the alerts that its service has anyway. */
         if (o.service->policy.min_instances == 0 && alerts_find_group(&tracker->alerts, o.name) == NULL)
@@ -548,6 +554,7 @@ void alert_tracker_change(struct alert_tracker *tracker, const struct registry_c
             judge_change(tracker, &o, change);
         judge_former_tags(tracker, &o, change);
     }
+
     judge_service(tracker, &o);
 }
 
@@ -561,12 +568,14 @@ static void expire_allowance(struct alert_tracker *tracker, struct allowance *a,
     o.is_count_overdue = a->kind == ALLOWANCE_COUNT;
     o.is_verdict_overdue = a->kind == ALLOWANCE_VERDICT;
     o.has_abandoned_start = o.is_verdict_overdue; /* Otherwise the service is down, and this has no effect. */
+
     CSTR_COPY(reason, cstr_or_empty(a->reason));
     CSTR_COPY(tag, a->tag);
     if (a->kind == ALLOWANCE_OUTAGE) {
         o.overdue_outage = tag;
         o.failure = a->reason != NULL ? reason : NULL;
     }
+
     allowance_end(&tracker->allowances, a);
     if (tag[0] != '\0')
         update_tag_alert(tracker, &o, tag);

@@ -49,11 +49,13 @@ void notify_message_write(const struct notify_message *m, struct buf *out)
     json_bool(&j, "repeat", m->is_repeat);
     json_bool(&j, "test", m->is_test);
     json_uint(&j, "services", m->n_services);
+
     json_open(&j, "counts", '{');
     for (enum alert_kind k = 0; k < ALERT_KINDS; k++)
         if (m->n_by_kind[k] > 0)
             json_uint(&j, alert_kind_name(k), m->n_by_kind[k]);
     json_close(&j, '}');
+
     json_open(&j, "events", '[');
     for (size_t i = 0; i < m->n_events; i++)
         write_event(&j, &m->events[i]);

@@ -176,14 +176,17 @@ static void evaluate_range(struct notify *n, uint64_t *cursor, uint64_t end, con
 {
     if (*cursor >= end)
         return;
+
     size_t n_comparisons = 0;
     struct alert *alert = alerts_since(n->alerts, *cursor);
     for (; alert != NULL && alert->change <= end; alert = alerts_next(n->alerts, alert)) {
         if (n_comparisons >= MATCH_BUDGET)
             return;
+
         alert->is_silenced = silence_covers(n, alert);
         alert->matched = 0;
         n_comparisons += 1 + n->n_patterns;
+
         for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
             struct notify_receiver *to = &n->notifiers[i];
             if (to->config == NULL)
@@ -191,6 +194,7 @@ static void evaluate_range(struct notify *n, uint64_t *cursor, uint64_t end, con
             evaluate_alert(n, to, alert, t);
             n_comparisons += to->config->n_services + to->config->n_tags;
         }
+
         *cursor = alert->change;
     }
     *cursor = end;
@@ -234,6 +238,7 @@ static void close_window(struct notify *n, struct notify_receiver *to, const str
     bool has_new = false;
     to->window_end_ms = NEVER_MS;
     to->has_closed_window = true;
+
     LIST_FOR_EACH (struct alert, alert, &n->alerts->all, link) {
         if (alert->change > n->evaluated) /* Its evaluation will open the next window. */
             break;
@@ -248,6 +253,7 @@ static void close_window(struct notify *n, struct notify_receiver *to, const str
             has_new = true;
         }
     }
+
     if (has_muted)
         open_window(to, t, MUTED_POLL_MS);
     if (has_new) {

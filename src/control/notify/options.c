@@ -220,6 +220,7 @@ static int verify_keys(const struct ini_section *s, enum config_notify_type type
         {"password_file", MAIL | HOOK, "mail or webhook"},
         {"ca_file", MAIL | HOOK, "mail or webhook"},
     };
+
     for (size_t i = 0; i < ARRAY_LEN(uses); i++)
         if ((uses[i].types & 1 << type) == 0 && ini_value(s, uses[i].key) != NULL)
             return ini_error(s, uses[i].key, e, "only valid with type = %s", uses[i].names);
@@ -239,6 +240,7 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
         return ini_error(s, "url", e, "type = webhook requires a URL, such as https://hooks.example.com/rollcall");
     if (n->type == CONFIG_NOTIFY_EXEC && n->command == NULL)
         return ini_error(s, "command", e, "type = exec requires a program, such as /usr/local/bin/page-oncall");
+
     bool needs_path = n->type == CONFIG_NOTIFY_SYSLOG;
     bool has_path = n->server != NULL && n->server[0] == '/';
     if (n->server != NULL && has_path != needs_path)
@@ -249,6 +251,7 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
         return ini_error(s, "command", e, "cannot be combined with the server option; remove one of them");
     if (n->user != NULL && n->password_file == NULL)
         return ini_error(s, "user", e, "requires password_file");
+
     return verify_keys(s, n->type, e);
 }
 

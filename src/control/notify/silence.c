@@ -166,15 +166,18 @@ int notify_silence(struct notify *n, const struct notify_silence *s, const struc
         return rc;
     if (strlen(s->note) > SILENCE_NOTE_MAX)
         return err_set(e, ERR_BADARG, "the note exceeds %d bytes", SILENCE_NOTE_MAX);
+
     char folded[SERVICE_NAME_MAX + 1];
     struct notify_silence silence = *s;
     silence.service = label_fold(s->service, folded);
     if (s->until_us <= t->wall_us) /* A time in the past ends the silence. */
         silence.until_us = 0;
+
     bool is_new = silence.until_us != 0 && find(n, folded) == NULL;
     if (is_new && s->token != NULL && is_share_full(n, s->token))
         return err_set(e, ERR_LIMIT, "too many alert silences: token %s has used its share of %d", s->token,
                        SILENCES_MAX);
+
     const struct silence *old = find(n, folded);
     bool was_in_kv = old != NULL && old->storage == SILENCE_IN_KV;
     rc = apply(n, &silence, e);
@@ -193,14 +196,17 @@ int notify_request_silence(struct notify *n, struct registry *r, const struct si
                                      .note = cstr_or_empty(request->note),
                                      .author = access_name(request->client),
                                      .storage = SILENCE_UNSAVED};
+
     uint64_t duration_ms;
     int rc = duration_parse_compound(request->duration, &duration_ms);
     if (rc != 0 || duration_ms > SILENCE_MS_MAX)
         return err_set(e, ERR_BADARG,
                        "invalid duration \"%.32s\": expected at most a year, such as 2h; 0 ends a silence",
                        request->duration);
+
     if (!access_allows(request->client, RIGHT_ADMIN, NULL))
         silence.token = access_name(request->client);
+
     if (duration_ms == 0) {
         rc = quota_admit_recovery(r, actor, t->now_ms, e);
     } else {
@@ -209,9 +215,11 @@ int notify_request_silence(struct notify *n, struct registry *r, const struct si
     }
     if (rc != 0)
         return rc;
+
     rc = notify_silence(n, &silence, t, e);
     if (rc != 0)
         return rc;
+
     char folded[SERVICE_NAME_MAX + 1];
     label_fold(request->service, folded);
     *out = setting_event(n, folded, find(n, folded), actor);
@@ -227,15 +235,18 @@ void silence_restore(struct notify *n, enum silence_storage storage, const char 
     char copy[SILENCE_VALUE_MAX] = "", folded[SERVICE_NAME_MAX + 1];
     if (notify_check_pattern(service, NULL) != 0 || len >= sizeof(copy))
         return;
+
     const struct silence *old = find(n, label_fold(service, folded));
     if (storage == SILENCE_IN_KV && old != NULL && old->storage != SILENCE_IN_KV)
         return;
+
     char *text = memcpy(copy, value, len);
     const char *author = NULL;
     if (storage == SILENCE_SAVED && len > 0)
         author = strsep(&text, " ");
     if (text == NULL)
         return;
+
     if (text[0] != '\0' && !ascii_is_digit(text[0]))
         return;
     uint64_t until_us = number_at_start(text); /* An empty value yields 0, which removes the silence. */
@@ -251,6 +262,7 @@ void silence_restore(struct notify *n, enum silence_storage storage, const char 
     }
     if (strlen(note) > SILENCE_NOTE_MAX)
         return;
+
     const struct notify_silence silence = {
         .service = folded, .until_us = until_us, .note = note, .token = token, .author = author, .storage = storage};
     (void)!apply(n, &silence, NULL); /* on failure, the service's alerts are merely not silenced */

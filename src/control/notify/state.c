@@ -164,6 +164,7 @@ static void restore_line(struct notify *n, struct notify_receiver *to, char *lin
     struct alert_event event;
     if (!alert_line_parse(line + flags_len, &event))
         return;
+
     /* write_alert_line has put the severity and the start time of the alert into the event. */
     enum alert_severity severity = event.severity;
     uint64_t began_us = event.since_us;
@@ -172,6 +173,7 @@ static void restore_line(struct notify *n, struct notify_receiver *to, char *lin
     else
         event.severity = SEVERITY_INFO;
     struct alert *alert = alert_tracker_restore(n->tracker, &event, began_us, severity);
+
     bool is_due = (flags & FLAG_DUE) != 0;
     notify_set_bit(&alert->notified, to, (flags & FLAG_NOTIFIED) != 0);
     notify_set_bit(&alert->due, to, is_due);

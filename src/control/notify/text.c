@@ -175,6 +175,7 @@ static void add_phrase(struct line *l, const struct notify_message *m, const str
         add(l, "%" PRIu32 " %s", n, p->many);
         return;
     }
+
     uint32_t n_instances = n_registered(m);
     if (p->kind == ALERT_SERVICE_DOWN && n_instances > 1)
         add(l, "down, none of %" PRIu32 " instances left", n_instances);

@@ -212,6 +212,7 @@ static int store_listed_port(struct decoder *d, struct field_value *v, struct de
         {"default", FIELD_FLAG, .arg = offsetof(struct listed_port, is_default)},
     };
     static const struct field_table table = {"a port", rows, ARRAY_LEN(rows)};
+
     if (json_is_object(v->pos.value)) {
         int rc = fields_decode(d, &v->pos, &table, &port);
         if (rc != 0)
@@ -219,6 +220,7 @@ static int store_listed_port(struct decoder *d, struct field_value *v, struct de
     }
     if (port.name.text == NULL || port.number.text == NULL)
         return decoder_error(d, &v->pos, "expected an object such as {\"name\": \"http\", \"port\": 8080}");
+
     v->text = port.number.text;
     add_item(d, def, port.name.text, v);
     if (port.is_default.text != NULL && def->default_port == NULL)

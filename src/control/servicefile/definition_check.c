@@ -411,17 +411,20 @@ int definition_decode_check(struct decoder *d, const struct json_pos *p, struct 
     /* A native spec can name a script, which HTTP clients must not be able to run. */
     if (d->is_lenient && !json_is_object(p->value))
         return decoder_error(d, p, "expected an object");
+
     *out = (struct definition_check){.spec = json_string_value(p->value)};
     if (out->spec != NULL)
         return 0;
     if (!json_is_object(p->value))
         return decoder_error(d, p,
                              "expected an object with " TYPE_KEYS ", or a string such as \"http://:8080/healthz\"");
+
     int rc = fields_decode(d, p, &definition_check_fields, &c);
     if (rc != 0)
         return rc;
     if (c.target == NULL)
         return decoder_error(d, p, TYPE_KEYS " is missing");
+
     if (c.is_h2ping && !c.is_h2ping_plain)
         c.type = CHECK_TLS;
     out->id = c.check_id.text != NULL ? c.check_id.text : c.id.text;

@@ -195,6 +195,7 @@ static int decode_field(struct decoder *d, const struct field *f, const struct j
         field_warn_ignored(d, &v);
         return 0;
     }
+
     if (f->type == FIELD_OBJECT) {
         if (!json_is_object(p->value))
             return decoder_error(d, p, "expected %s", f->hint);
@@ -202,6 +203,7 @@ static int decode_field(struct decoder *d, const struct field *f, const struct j
     }
     if (f->type == FIELD_ANY)
         return f->store(d, &v, target);
+
     int rc = field_parse(d, f->type, &v);
     if (rc != 0 || v.text == NULL)
         return rc;

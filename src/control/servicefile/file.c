@@ -122,6 +122,7 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
     struct spec_input in;
     struct err cause;
     char id[INSTANCE_ID_MAX + 1];
+
     bool has_default_address = def->address.text == NULL;
     if (has_default_address)
         def->address = (struct field_value){.pos = *p, .text = r->options->address};
@@ -132,9 +133,11 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
         return decoder_error(d, p, "\"port\" is missing; expected a number from 0 to 65535");
     if (def->lease.ms > UINT32_MAX)
         return decoder_error(d, &def->lease.pos, "expected a duration up to 24h");
+
     if (d->is_backup)
         backup_fit_text(d, def);
     definition_input(d, def, &in);
+
     if (r->options->states_ids && in.stated_id == NULL)
         in.stated_id = in.id;
     if (has_default_address && in.id == NULL && r->options->host_name != NULL)
@@ -143,6 +146,7 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
         in.author = r->options->author;
     if (r->options->allows_leases && def->lease.text != NULL)
         in.lease_ms = (uint32_t)def->lease.ms;
+
     int rc = spec_new(&in, r->options->limits, out, &cause);
     if (rc == 0)
         return 0;
@@ -197,6 +201,7 @@ static int read_top_check(struct service_reader *r, const struct json_pos *p)
     struct definition_check c = {.spec = NULL};
     if (!json_is_object(p->value))
         return decoder_error(d, p, "expected an object with \"service_id\"");
+
     const json_t *service_id = field_member(p, "service_id");
     if (service_id == NULL) {
         json_pos_warn(&d->text, p, "this node check is ignored; add \"service_id\", or move the check into a service");
@@ -204,6 +209,7 @@ static int read_top_check(struct service_reader *r, const struct json_pos *p)
     }
     if (!json_is_string(service_id))
         return decoder_error(d, p, "\"service_id\" must be a string");
+
     if (!definition_skips_check(d, p)) {
         int rc = definition_decode_check(d, p, &c);
         if (rc != 0)
@@ -213,6 +219,7 @@ static int read_top_check(struct service_reader *r, const struct json_pos *p)
         if (c.id == NULL)
             return decoder_error(d, p, "\"id\" or \"name\" is missing");
     }
+
     c.service_id = json_string_value(service_id);
     definition_add(d, &r->top, ATTRIBUTE_CHECK, NULL, c.spec);
     r->top.last[ATTRIBUTE_CHECK]->check = c;
@@ -246,11 +253,13 @@ static int take_top_checks(struct service_reader *r, struct definition *def, con
             link = &item->next;
             continue;
         }
+
         *link = item->next;
         if (item->check.spec == NULL) {
             def->has_skipped_check = true;
             continue;
         }
+
         int rc = definition_name_checks(&r->decoder, def, service_id); /* The new check may replace one by its ID. */
         if (rc != 0)
             return rc;
@@ -338,13 +347,16 @@ static int add_consul_ids(struct service_reader *r, struct definition *def)
         char label[INSTANCE_ID_MAX + 1];
         id->value = decoder_copy(d, instance_id_derive(service_id, label));
     }
+
     keep_service_id(r, service_id);
     int rc = take_top_checks(r, def, service_id);
     if (rc != 0)
         return rc;
     replace_skipped_checks(d, def);
+
     if (!needs_derived_id && !has_consul_ttl_check(def))
         return definition_describe_checks(d, def, NULL);
+
     rc = definition_name_checks(d, def, service_id);
     if (rc != 0)
         return rc;
@@ -384,17 +396,20 @@ static int read_service(struct decoder *d, const struct field_value *v, void *re
     int rc = definition_decode(d, &v->pos, &def);
     if (rc != 0)
         return rc;
+
     if (def.name.text == NULL)
         return decoder_error(d, &v->pos, "\"name\" is missing from the service definition");
     rc = validate_name(reader, &def.name.pos, def.name.text);
     if (rc != 0)
         return rc;
+
     if (def.port.text == NULL)
         def.port = (struct field_value){.pos = v->pos, .text = "0"};
     if (strcmp(def.port.text, "0") == 0 && field_member(&v->pos, "socket_path") != NULL) {
         json_pos_warn(&d->text, &v->pos, "this service is skipped, because it listens only on a Unix socket");
         return 0;
     }
+
     warn_of_own_name(d, &def);
     rc = add_consul_ids(reader, &def);
     if (rc != 0)
@@ -601,6 +616,7 @@ static int read_root(struct service_reader *r, const struct json_pos *root)
     r->check_decoder = r->decoder;
     r->check_decoder.skips_unknown = is_top_level;
     r->decoder.skips_unknown = skips_agent_setting;
+
     int rc = fields_decode(&r->check_decoder, root, &top_check_table, r);
     r->decoder.is_backup = r->check_decoder.is_backup;
     const json_t *outside = r->options->outside_checks;
@@ -608,10 +624,12 @@ static int read_root(struct service_reader *r, const struct json_pos *root)
         rc = read_top_check(r, &(struct json_pos){.value = json_array_get(outside, i)});
     if (rc == 0)
         rc = fields_decode(&r->decoder, root, &file_table, r);
+
     if (rc == 0 && r->options->keeps_parts)
         rc = keep_loose_checks(r);
     else if (rc == 0)
         warn_of_loose_checks(r);
+
     arena_fini(&r->check_decoder.arena);
     return rc;
 }
@@ -710,9 +728,11 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
     struct service_reader r = {
         .decoder.text = {.label = o->label, .text = text, .warnings = warnings, .err = e}, .options = o, .file = out};
     *out = (struct service_file){.n = 0};
+
     size_t size_max = o->size_max > 0 ? o->size_max : SERVICE_FILE_MAX;
     if (len > size_max)
         return err_set(e, ERR_LIMIT, "%s: the file exceeds %zu bytes", o->label, size_max);
+
     const char *extension = strrchr(o->label, '.');
     if (cstr_equal(extension, ".hcl") && !o->is_restore)
         return report_hcl(o, warnings, e);
@@ -723,12 +743,14 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
                        o->label);
         return 0;
     }
+
     const char *instances = o->is_restore ? backup_find_instances(text, len) : NULL;
     int rc = instances != NULL ? read_backup(&r, instances, len) : read_document(&r, len);
     if (rc == 0)
         rc = items_reject_duplicates(&r.decoder, o, out);
     if (rc == 0 && o->keeps_parts)
         keep_text(&r, len);
+
     if (rc != 0)
         service_file_fini(out);
     arena_fini(&r.decoder.arena);

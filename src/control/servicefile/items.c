@@ -42,6 +42,7 @@ int items_reject_duplicates(struct decoder *d, const struct service_file_options
     for (size_t i = 0; i < n; i++)
         sorted[i] = &file->items[i];
     qsort(sorted, n, sizeof(struct service_file_item *), compare_pointers);
+
     struct err *e = d->text.err;
     const struct service_file_item *first = sorted[0];
     for (size_t i = 1; i < n; i++) {
@@ -50,6 +51,7 @@ int items_reject_duplicates(struct decoder *d, const struct service_file_options
             first = item;
             continue;
         }
+
         int rc = err_set(e, ERR_BADARG, "%s:%u: instance \"%s\" of service \"%s\" is already defined on line %u",
                          o->label, item->line, item->spec->id, item->service, first->line);
         if (!d->is_backup || o->on_invalid == NULL)
@@ -57,6 +59,7 @@ int items_reject_duplicates(struct decoder *d, const struct service_file_options
         o->on_invalid(o->arg, &(struct invalid_record){"instance", item->service, item->spec->id, e->text});
         item->line = 0;
     }
+
     service_file_drop_marked(file);
     return 0;
 }

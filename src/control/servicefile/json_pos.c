@@ -152,12 +152,14 @@ void json_pos_bytes(const struct json_pos *p, char *out)
     const char *source = p->at + 1;
     const char *value = json_string_value(p->value);
     const char *end = value + json_string_length(p->value);
+
     while (value < end) {
         if (source[0] != '\\' || source[1] != 'u') {
             source += source[0] == '\\' ? 2 : 1;
             *out++ = *value++;
             continue;
         }
+
         size_t len = utf8_char_len((const uint8_t *)value, (size_t)(end - value));
         int low_byte = ascii_hex_byte(source + 4);
         if (ascii_hex_byte(source + 2) == 0xef && low_byte >= 0x80) {
@@ -166,6 +168,7 @@ void json_pos_bytes(const struct json_pos *p, char *out)
             memcpy(out, value, len);
             out += len;
         }
+
         bool is_surrogate_pair = len == 4;
         source += is_surrogate_pair ? 2 * ESCAPE_LEN : ESCAPE_LEN;
         value += len;

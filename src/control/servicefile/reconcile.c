@@ -277,6 +277,7 @@ static void collect(struct static_set *p, const struct static_sink *sink)
     size_t total = 0, n = 0;
     for (size_t i = 0; i < p->n_files; i++)
         total += count_defined(p->files[i]);
+
     struct static_row *rows = xcalloc(total, sizeof(*rows));
     for (size_t i = 0; i < p->n_files; i++) {
         struct static_file *file = p->files[i];
@@ -285,6 +286,7 @@ static void collect(struct static_set *p, const struct static_sink *sink)
             rows[n++] = (struct static_row){.item = file->content.items[k], .file = file};
     }
     qsort(rows, n, sizeof(*rows), compare_rows);
+
     size_t n_kept = 0;
     for (size_t i = 0; i < n; i++) {
         if (n_kept > 0 && service_file_compare(&rows[n_kept - 1].item, &rows[i].item) == 0) {
@@ -294,6 +296,7 @@ static void collect(struct static_set *p, const struct static_sink *sink)
             rows[n_kept++] = rows[i];
         }
     }
+
     p->planned = rows;
     p->n_planned = n_kept;
 }
@@ -434,12 +437,14 @@ static size_t merge(const struct static_set *p, struct static_row *out)
             old = &p->rows[i++];
         if (order >= 0)
             planned = &p->planned[k++];
+
         if (planned != NULL && planned->is_done)
             out[n] = *planned;
         else if (old != NULL && !old->is_done)
             out[n] = *old;
         else
             continue;
+
         spec_ref(out[n].item.spec);
         out[n].is_done = false;
         n++;

@@ -221,12 +221,14 @@ static int apply_nodes(struct consul_source *s, const char *listing, size_t len,
     for (size_t cost = 0; cost < STEP_BYTES;) {
         while (*at < len && strchr(", \t\r\n", listing[*at]) != NULL)
             ++*at;
+
         const char *node = listing + *at;
         if (*at < len && *node == ']')
             return finish(s, e);
         size_t node_len = *at < len && *node == '{' ? object_len(node, len - *at) : 0;
         if (node_len == 0)
             return err_set(e, ERR_FORMAT, "the response is not a list of nodes, or a node is too large");
+
         int64_t revision = (int64_t)(hash_bytes(node, node_len, s->range.import->options.seed) | 1);
         bool is_unchanged = has_revision(&s->previous, revision);
         int rc = is_unchanged ? 0 : apply_node(s, node, node_len, &revision);
@@ -235,11 +237,13 @@ static int apply_nodes(struct consul_source *s, const char *listing, size_t len,
             return err_set(e, rc, "the response has a node without a readable name");
         if (rc != 0)
             return err_set_code(e, rc);
+
         if (s->current.len > ENTRIES_MAX * sizeof(revision) || s->range.n_keys > ENTRIES_MAX) {
             s->range.generation++;
             import_sweep(&s->range); /* Otherwise these keys would make every later listing fail too. */
             return err_set(e, ERR_LIMIT, "Consul has more than %d nodes or instances", ENTRIES_MAX);
         }
+
         *at += node_len;
         cost += is_unchanged ? node_len / SKIP_SPEEDUP : node_len;
     }

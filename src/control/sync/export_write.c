@@ -146,11 +146,13 @@ static void handle_read(struct export *x, struct export_key *k, const struct etc
         }
         return;
     }
+
     /* A key without a lease is a copy, such as from `etcdctl make-mirror`. Treat it as ours, or it would stay
      * forever. */
     bool has_other_writer = kv->lease != x->lease && kv->lease != 0;
     if (has_other_writer)
         x->old_lease = kv->lease;
+
     bool is_unchanged = kv->mod_revision == k->mod_revision;
     if (k->is_written && (is_unchanged || has_other_writer)) { /* The last writer keeps a shared key. */
         export_key_mark_synced(x, k);
@@ -274,6 +276,7 @@ static void send_batch(struct export *x)
     struct export_txn txns[EXPORT_BATCH];
     struct etcd_op ops[EXPORT_BATCH];
     size_t n = 0;
+
     buf_reset(&x->values);
     while (n < EXPORT_BATCH && x->values.len < EXPORT_BATCH_BYTES) {
         struct export_key *k = take_due(x, n == 0);
@@ -290,9 +293,11 @@ static void send_batch(struct export *x)
     x->n_batch = n;
     if (n == 0)
         return;
+
     for (size_t i = 0; i < n; i++)
         if (txns[i].change.value_len > 0)
             txns[i].change.value = (const char *)x->values.data + txns[i].value_offset;
+
     x->is_writing = true;
     x->etcd->vtable->txn(x->etcd, &(struct etcd_txn){.then = ops, .n_then = n}, CALL_MS, on_written, x);
 }

@@ -143,6 +143,7 @@ static void add_instance(struct import_key *k)
     struct err e;
     const char *service = k->instance.service;
     const char *id = k->instance.spec->id;
+
     const struct import_key *source_key = find_source_key(m, service, id);
     int rc;
     if (source_key == NULL || source_key == k)
@@ -155,12 +156,14 @@ static void add_instance(struct import_key *k)
         remove_instance(k);
         return;
     }
+
     if (k->is_added)
         map_remove(&m->endpoints, &k->by_endpoint);
     else
         map_insert(&m->instances, &k->by_name, hash_name(m, service, id));
     map_insert(&m->endpoints, &k->by_endpoint, hash_endpoint(m, service, k->instance.spec));
     k->is_added = true;
+
     if (k->instance.warning != NULL)
         report_once(k, k->instance.warning);
     else

@@ -91,11 +91,13 @@ static void parse_key_tags(const char *rest, size_t len, struct import_fields *p
 {
     char *name = p->subdomain + sizeof(p->subdomain); /* It grows to the left, by one label for each component. */
     p->in.tags = p->tags;
+
     size_t at = 0;
     while (at < len) {
         size_t label_len = component_len(rest + at, len - at);
         bool is_first = at == 0;
         bool is_last = at + label_len == len;
+
         char label[DNS_LABEL_MAX + 1] = ""; /* An overlong label stays empty, which is invalid. */
         if (label_len < sizeof(label))
             memcpy(label, rest + at, label_len);
@@ -108,6 +110,7 @@ static void parse_key_tags(const char *rest, size_t len, struct import_fields *p
         }
         if (is_first && is_last)
             return;
+
         name -= label_len + 1;
         memcpy(name, label, label_len);
         name[label_len] = is_first ? '\0' : '.';
@@ -236,6 +239,7 @@ static int parse_key(const struct import_source *s, const struct etcd_kv *kv, st
         return err_set(e, ERR_BADARG, "the key names the domain itself, not a service; use a zone file");
     if (!is_in_source(s, kv))
         return err_set(e, ERR_NOTFOUND, "the key is outside the import source");
+
     const char *end = kv->key + kv->key_len;
     const char *name = kv->key;
     if (!s->prefix_is_service)
@@ -246,10 +250,12 @@ static int parse_key(const struct import_source *s, const struct etcd_kv *kv, st
         rest++;
     if (is_exported(rest, end))
         return err_set(e, ERR_NOTFOUND, "the key was written by a rollcall export");
+
     int rc = parse_service(name, name_len, out, e);
     if (rc != 0)
         return rc;
     parse_id(rest, (size_t)(end - rest), p);
+
     if (s->form != IMPORT_SKYDNS)
         return 0;
     if (!service_name_is_in_dns(out->service))
@@ -266,10 +272,12 @@ int import_read(const struct import_source *s, const struct etcd_kv *kv, struct 
     int rc = parse_key(s, kv, &p, out, e);
     if (rc != 0)
         return rc;
+
     if (s->records_key) {
         memcpy(p.etcd_key, kv->key, kv->key_len);
         add_meta(&p, META_ETCD_KEY, p.etcd_key);
     }
+
     json_t *value = s->form != IMPORT_PLAIN ? json_loadb(kv->value, kv->value_len, 0, NULL) : NULL;
     if (s->form == IMPORT_PLAIN)
         rc = parse_host_port(kv->value, kv->value_len, &p, e);
@@ -280,6 +288,7 @@ int import_read(const struct import_source *s, const struct etcd_kv *kv, struct 
         rc = read_skydns(value, &p, e);
     else
         rc = read_endpoint(value, &p, e);
+
     if (rc == 0)
         rc = spec_new(&p.in, &spec_default_limits, &out->spec, e);
     out->warning = p.warning;

@@ -108,6 +108,7 @@ static void page_done(void *arg, int code, const char *reason, const struct etcd
     struct import_range *r = arg;
     r->is_pending = false;
     track_outage(r->import, code, reason);
+
     bool was_too_large = code == ERR_SPACE;
     if (was_too_large && (PAGE >> r->page_shift) > PAGE_MIN)
         r->page_shift += 2; /* A quarter of the size. */
@@ -115,6 +116,7 @@ static void page_done(void *arg, int code, const char *reason, const struct etcd
         request_resync(r);
         return;
     }
+
     if (r->state == IMPORT_FIRST_PAGE) {
         r->revision = page->header.revision;
         r->cluster = page->header.cluster;
@@ -123,6 +125,7 @@ static void page_done(void *arg, int code, const char *reason, const struct etcd
         request_resync(r);
         return;
     }
+
     apply_page(r, page);
     schedule_in(r, 0);
 }
@@ -206,10 +209,12 @@ static void audit_done(void *arg, int code, const char *reason, const struct etc
         schedule_in(r, RETRY_MS);
         return;
     }
+
     if ((uint64_t)found->count != r->n_keys && !r->has_long_keys)
         r->n_mismatches++;
     else
         r->n_mismatches = 0;
+
     bool has_other_history = found->header.cluster != r->cluster || found->header.revision < r->received;
     if (has_other_history || r->n_mismatches > 1)
         request_resync(r);

@@ -289,6 +289,7 @@ static void update_role(struct alerting *n)
     uint64_t sending = NOTIFY_ALL;
     if (is_clustered(n))
         sending = senders_choose(&n->senders, is_leader, was_sending, n->deps.time->mono_ms);
+
     const struct restore_scope scope = {.has_history = becomes_leader || !n->has_begun,
                                         .notifiers = sending & ~was_sending};
     bool has_new_clock = n->skew_ms != n->deps.time->skew_ms; /* Silences may have ended too early. */
@@ -297,10 +298,12 @@ static void update_role(struct alerting *n)
         restore_state(n, scope);
     if (newest_event_number(n) != newest) /* The process that saved these events has logged them. */
         n->logged = newest_event_number(n);
+
     if (!n->has_begun)
         alert_tracker_recall(n->tracker, n->deps.time->wall_us);
     if (!n->has_begun || has_new_clock)
         load_settings(n);
+
     n->skew_ms = n->deps.time->skew_ms;
     n->has_begun = true;
     n->is_leader = is_leader;
@@ -533,12 +536,14 @@ void notify_module_start(struct alerting *n, const struct notify_module_deps *de
                                                .submit = on_submit,
                                                .minute = on_minute,
                                                .log_silence = log_silence};
+
     const struct notifiers_deps notifiers = {.loop = deps->loop, .sender = deps->node_name, .sent = on_sent, .arg = n};
     n->deps = *deps;
     n->certificates.report = report_certificate;
     n->certificates.arg = n;
     n->certificates.node = deps->node_name;
     n->notifiers = notifiers_new(&notifiers);
+
     n->tracker = alert_tracker_new(HISTORY, random_u64(), core_deps(deps->core)->registry);
     n->notify = notify_new(&callbacks, n->tracker, deps->node_name);
     history_init(&n->history, n->tracker, &(struct history_callbacks){.arg = n, .save = on_save});
@@ -549,6 +554,7 @@ void notify_module_start(struct alerting *n, const struct notify_module_deps *de
                                                                    .hash_key = random_u64(),
                                                                    .save = on_save,
                                                                    .arg = n});
+
     if (is_clustered(n)) {
         notify_join_cluster(n->notify);
         senders_init(&n->senders, n->notify, deps->nodes);

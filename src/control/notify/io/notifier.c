@@ -118,6 +118,7 @@ char **notifier_env(const struct notify_message *m)
     char id[NOTIFY_ID_LEN + 1], summary[NOTIFY_SUMMARY_MAX];
     struct buf text = {0};
     notify_text(m, NOTIFY_LISTED, &text);
+
     exec_env_init(&e);
     exec_env_put(&e, "ROLLCALL_NOTIFIER", "", m->notifier);
     exec_env_put(&e, "ROLLCALL_MESSAGE", "", notify_message_id(m, id));
@@ -125,6 +126,7 @@ char **notifier_env(const struct notify_message *m)
     exec_env_put(&e, "ROLLCALL_SUMMARY", "", notify_summary(m, summary));
     exec_env_put(&e, "ROLLCALL_TEXT", "", buf_cstr(&text));
     buf_fini(&text);
+
     if (m->n_events > 0) {
         const struct alert_event *event = &m->events[0];
         uint64_t duration_ms;
@@ -135,6 +137,7 @@ char **notifier_env(const struct notify_message *m)
         if (alert_event_duration(event, &duration_ms))
             exec_env_put_number(&e, "ROLLCALL_DURATION_MS", "", duration_ms);
     }
+
     return exec_env_finish(&e);
 }
 

@@ -82,6 +82,7 @@ int notifiers_configure(struct notifiers *n, const struct config *c, struct err 
             return rc;
         }
     }
+
     for (size_t i = 0; i < count; i++) {
         if (next[i] != NULL)
             continue;
@@ -90,6 +91,7 @@ int notifiers_configure(struct notifiers *n, const struct config *c, struct err 
         *unchanged = NULL;
         notifier_reconfigure(next[i], &sections[i]);
     }
+
     free_all(n->all, n->n);
     n->all = next;
     n->n = count;

@@ -177,6 +177,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
     struct transfer *t = io->data;
     if ((events & EV_WRITE) != 0)
         send_rest(t);
+
     while (is_running(t)) {
         char chunk[1024];
         size_t n = 0;
@@ -187,6 +188,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
             fail_receiving(t, "the mail server closed the connection");
             return;
         }
+
         t->received += n;
         buf_append(&t->smtp.in, chunk, n);
         if (t->received > REPLIES_MAX)

@@ -277,6 +277,7 @@ static bool set_common(struct transfer *t)
         trust = t->delivery->notifier->system;
     if (!curl_loop_set_trust(e, trust))
         return false;
+
     return curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_VERBOSE, 1L) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_DEBUGFUNCTION, transfer_on_debug) == CURLE_OK &&
@@ -324,6 +325,7 @@ static bool set_mail(struct transfer *t)
     char host[CONFIG_HOST_MAX + 1], url[CONFIG_HOST_MAX + 16];
     host_of(c, host);
     snprintf(url, sizeof(url), "%s://%s", uses_implicit_tls(c->server, host) ? "smtps" : "smtp", host);
+
     long starttls = CURLUSESSL_ALL;
     long verify_peer = 1;
     long verify_host = 2;
@@ -334,6 +336,7 @@ static bool set_mail(struct transfer *t)
     }
     if (!c->has_tls)
         starttls = CURLUSESSL_NONE;
+
     curl_loop_stay_connected(t->loop);
     return curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, 1L) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_URL, url) == CURLE_OK &&

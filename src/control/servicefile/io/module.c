@@ -134,6 +134,7 @@ static void load_file(struct services *v, const struct services_file *f)
     struct err e;
     if (is_unchanged && !v->is_forced)
         return;
+
     if (parse(v, name, f->text, f->len, &content, &warnings, &e) == 0) {
         bool is_new = static_set_put(v->set, name, hash, &content);
         bool is_skipped = f->len == 0; /* It has another format, and the parser has warned of that. */

@@ -89,9 +89,11 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
         f.text = "";
         return each(arg, &f);
     }
+
     int fd = openat(dir, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
     if (fd < 0 && errno == ENOENT)
         return ERR_NOTFOUND;
+
     buf_init(&text, SERVICE_FILE_MAX);
     int rc;
     if (fd < 0) {
@@ -100,6 +102,7 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
         rc = read_all(fd, &f.stat, &text, &e);
         close(fd);
     }
+
     if (rc != 0) {
         err_set(&f.error, rc, "%.180s: %.50s", name, e.text);
     } else {
@@ -109,6 +112,7 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
         bool is_listed = fstatat(dir, name, &entry, AT_SYMLINK_NOFOLLOW) == 0;
         f.is_link = !is_listed || entry.st_ino != f.stat.st_ino; /* It may have been swapped since it was opened. */
     }
+
     rc = each(arg, &f);
     buf_fini(&text);
     return rc;
@@ -150,6 +154,7 @@ int services_dir_read(const char *path, services_file_fn *each, void *arg, struc
     int dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (dir < 0)
         return directory_error(path, e);
+
     int rc = 0;
     struct dirent **names;
     int n = list_files(dir, path, &names);
@@ -160,6 +165,7 @@ int services_dir_read(const char *path, services_file_fn *each, void *arg, struc
     }
     if (n > SERVICES_FILES_MAX)
         rc = err_set(e, ERR_LIMIT, "%.180s: %d service files exceed the limit of %d", path, n, SERVICES_FILES_MAX);
+
     for (int i = 0; i < n; i++) {
         if (rc == 0)
             rc = visit_file(dir, names[i]->d_name, each, arg);
@@ -167,6 +173,7 @@ int services_dir_read(const char *path, services_file_fn *each, void *arg, struc
             rc = 0;
         free(names[i]);
     }
+
     free(names);
     close(dir);
     return rc;

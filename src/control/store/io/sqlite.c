@@ -335,6 +335,7 @@ static void sqlite_close(struct store *store)
     struct sqlite_store *s = (struct sqlite_store *)store;
     if (s == NULL)
         return;
+
     if (s->is_running) {
         pthread_mutex_lock(&s->lock);
         queue_join(&s->pending, &s->staged);
@@ -344,6 +345,7 @@ static void sqlite_close(struct store *store)
         pthread_mutex_unlock(&s->lock);
         pthread_join(s->thread, NULL);
     }
+
     sqlite_file_close(s->file);
     queue_free(&s->done);
     kv_fini(&s->kv_pending);
@@ -383,6 +385,7 @@ static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, s
     s->path = xstrdup(path);
     kv_init(&s->kv_pending);
     kv_init(&s->kv_in_flight);
+
     int rc = sqlite_file_open(path, &s->file, e);
     if (rc == 0) {
         s->revision = sqlite_file_revision(s->file);
@@ -393,6 +396,7 @@ static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, s
         sqlite_close(&s->base);
         return rc;
     }
+
     *out = &s->base;
     return 0;
 }
@@ -431,6 +435,7 @@ static struct sqlite_write *make_instance_write(const struct store_op *op, const
     char tags[CHECK_TAGS_SIZE] = "";
     if (op->spec != NULL)
         spec_check_tags(op->spec, tags);
+
     size_t len = strlen(op->service) + strlen(op->id) + strlen(tags) + strlen(address) + strlen(attributes);
     struct sqlite_write *w = xmalloc(sizeof(*w) + len + N_STRINGS); /* One NUL for each string. */
     *w = (struct sqlite_write){
@@ -444,6 +449,7 @@ static struct sqlite_write *make_instance_write(const struct store_op *op, const
         .drains = op->drains,
         .is_forced = op->is_forced,
     };
+
     char *at = w->bytes;
     w->service = copy_string(&at, op->service);
     w->id = copy_string(&at, op->id);
@@ -512,12 +518,14 @@ static size_t abandon_forced_writes(struct sqlite_store *s, struct store_update 
     size_t n = 0;
     struct queue others;
     queue_init(&others);
+
     for (struct sqlite_write *w = s->group; w != NULL && n < cap; w = w->next) {
         if (!w->is_forced || w->is_abandoned)
             continue;
         w->is_abandoned = true;
         out[n++] = (struct store_update){.kind = UPDATE_FAILED, .ticket = w->ticket};
     }
+
     while (s->pending.n > 0) {
         struct sqlite_write *w = queue_pop(&s->pending);
         if (!w->is_forced || n == cap) {
@@ -554,6 +562,7 @@ static size_t sqlite_poll(struct store *store, struct store_update *out, size_t 
     size_t n = 0;
     if (s->n_waiting == 0 && !s->has_kv_changes)
         return 0;
+
     pthread_mutex_lock(&s->lock);
     if (s->staged.n > 0 || s->has_kv_changes) {
         queue_join(&s->pending, &s->staged);
@@ -562,6 +571,7 @@ static size_t sqlite_poll(struct store *store, struct store_update *out, size_t 
         s->has_kv_changes = false;
         pthread_cond_signal(&s->work);
     }
+
     for (; n < cap && s->done.n > 0; n++) {
         struct sqlite_write *w = queue_pop(&s->done);
         out[n] = (struct store_update){.kind = w->outcome, .ticket = w->ticket, .is_read_only = w->is_read_only};
@@ -570,6 +580,7 @@ static size_t sqlite_poll(struct store *store, struct store_update *out, size_t 
     if (check_hung(s))
         n += abandon_forced_writes(s, out + n, cap - n);
     pthread_mutex_unlock(&s->lock);
+
     s->n_waiting -= n;
     return n;
 }

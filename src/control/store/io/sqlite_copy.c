@@ -52,10 +52,12 @@ static int insert_instance(struct sqlite_writer *w, const struct sqlite_copy_row
         .priority = spec->priority,
         .lease_ms = spec->lease_ms,
     };
+
     buf_reset(scratch);
     spec_text_write(spec, scratch);
     if (scratch->len > 0)
         op.attributes = buf_cstr(scratch);
+
     return sqlite_write_op(w, &op, false);
 }
 
@@ -213,6 +215,7 @@ int sqlite_copy_read(struct sqlite_copy *c, uint64_t max_age_ms, store_record_fn
 {
     if (access(c->path, R_OK) != 0)
         return os_error(c->path, e);
+
     sqlite3 *db;
     struct sqlite_audit audit = {0};
     int code = sqlite_connect(c->path, &db, SQLITE_OPEN_READONLY, NULL);
@@ -223,6 +226,7 @@ int sqlite_copy_read(struct sqlite_copy *c, uint64_t max_age_ms, store_record_fn
         rc = check_file(db, c, max_age_ms, &audit, e);
     else
         rc = err_set(e, ERR_FORMAT, "%s cannot be opened as a database", c->path);
+
     struct sqlite_source from = {.db = db, .path = c->path, .has_damaged_instances = audit.verdict == VERDICT_USABLE};
     memcpy(c->damage, audit.finding, sizeof(audit.finding));
     buf_reset(&c->nodes);
@@ -230,6 +234,7 @@ int sqlite_copy_read(struct sqlite_copy *c, uint64_t max_age_ms, store_record_fn
         rc = sqlite_rows_kv_each(&from, read_nodes, &c->nodes, e);
     if (rc == 0)
         rc = sqlite_rows_load(&from, each, arg, e);
+
     sqlite3_close(db);
     return rc;
 }

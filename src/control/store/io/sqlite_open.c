@@ -42,11 +42,13 @@ static int resolve_path(struct sqlite_database *d, const char *path, bool *is_ne
         return 0;
     if (errno != ENOENT)
         return sqlite_path_error(path, e);
+
     *is_new = true;
     struct stat st;
     bool is_link = lstat(path, &st) == 0;
     if (!is_link)
         sqlite_lock_create(path); /* It comes first, because it shows why the new file is empty. */
+
     /* Creating the file resolves a dangling symbolic link. Checks may contain secrets, hence the mode. */
     int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0 && !sqlite_is_write_denied(errno))
@@ -56,6 +58,7 @@ static int resolve_path(struct sqlite_database *d, const char *path, bool *is_ne
         return 0;
     }
     close(fd); /* Close before SQLite opens the file; a later close would release its POSIX locks. */
+
     if (realpath(path, d->path) == NULL)
         return sqlite_path_error(path, e);
     return 0;
@@ -211,6 +214,7 @@ static int connect_and_verify(struct sqlite_database *d, const struct prior_stat
 {
     if (prior->has_content && !prior->has_header) /* SQLite would overwrite a file of one byte. */
         return sqlite_damage_error(d->path, "it ends within its header", e);
+
     int code;
     if (d->is_read_only)
         code = connect_read_only(d, prior);
@@ -220,17 +224,20 @@ static int connect_and_verify(struct sqlite_database *d, const struct prior_stat
         return sqlite_error(d->db, d->path, e);
     if (!d->is_read_only && sqlite3_db_readonly(d->db, "main") != 0)
         return sqlite_damage_error(d->path, "its header forbids writing", e);
+
     bool is_empty;
     int rc = sqlite_schema_identify(d->db, d->path, &is_empty, e);
     if (rc != 0)
         return rc;
     if (is_empty && sqlite_schema_create(d->db, d->mark.registry_id) != SQLITE_OK)
         return sqlite_error(d->db, d->path, e);
+
     rc = sqlite_audit(d->db, d->path, &d->audit, e);
     if (rc != 0)
         return rc;
     if (d->audit.verdict == VERDICT_UNUSABLE)
         return sqlite_damage_error(d->path, d->audit.finding, e);
+
     if (d->audit.registry_id != 0)
         d->mark.registry_id = d->audit.registry_id;
     d->mark.commit_number = d->audit.commit_number;

@@ -62,6 +62,7 @@ static int write_new_file(struct repair *r, struct err *e)
     int fd = open(r->new_path, O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (fd < 0)
         return sqlite_path_error(r->new_path, e);
+
     sqlite3 *db;
     int code = sqlite_schema_create_unsynced(r->new_path, r->registry_id, &db);
     if (code == SQLITE_OK)
@@ -72,6 +73,7 @@ static int write_new_file(struct repair *r, struct err *e)
     if (code == SQLITE_OK) /* Changing the mode later would need disk space. */
         code = sqlite3_exec(db, "PRAGMA journal_mode = WAL", NULL, NULL, NULL);
     sqlite3_close(db);
+
     int rc = 0;
     if (code != SQLITE_OK)
         rc = err_set(e, ERR_IO, "cannot repair %s: %s", r->path, sqlite3_errstr(code));
@@ -100,6 +102,7 @@ static int open_original(struct repair *r, struct err *e)
     /* With this, SQLite reads what it can of a truncated file or a damaged schema. */
     (void)sqlite3_db_config(r->original, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, (int *)NULL);
     (void)sqlite3_exec(r->original, "PRAGMA trusted_schema = OFF; PRAGMA cell_size_check = ON", NULL, NULL, NULL);
+
     int rc = sqlite_audit(r->original, r->path, &r->audit, e);
     if (rc != 0)
         return rc;
@@ -107,6 +110,7 @@ static int open_original(struct repair *r, struct err *e)
         rc = sqlite_schema_check_version(r->original, r->path, "change [store] path", e);
     if (rc != 0 || has_intact_rows(&r->audit))
         return rc;
+
     bool is_empty;
     rc = sqlite_schema_identify(r->original, r->path, &is_empty, e);
     bool is_header_readable = sqlite3_errcode(r->original) == SQLITE_OK;

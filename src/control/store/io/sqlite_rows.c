@@ -129,6 +129,7 @@ static int read_instance(struct loader *l, struct store_record *rec, struct err 
     int64_t lease_ms = row->fields[INSTANCE_LEASE_MS].number;
     if (lease_ms < 0 || lease_ms > UINT32_MAX)
         return err_set(e, ERR_FORMAT, "lease_ms %lld is out of range", (long long)lease_ms);
+
     struct spec_input in = {
         .id = text_at(row, COLUMN_ID),
         .address = text_at(row, INSTANCE_ADDRESS),
@@ -138,12 +139,14 @@ static int read_instance(struct loader *l, struct store_record *rec, struct err 
         .lease_ms = (uint32_t)lease_ms,
         .check_tags = text_at(row, COLUMN_CHECK_TAGS),
     };
+
     int rc = read_health(l, rec, e);
     if (rc != 0)
         return rc;
     rc = read_attributes(l, &in, e);
     if (rc != 0)
         return rc;
+
     return spec_new(&in, &unlimited, &rec->spec, e);
 }
 

@@ -315,20 +315,24 @@ static void on_done(void *arg, const char *error)
     if (m->is_partial || was_partial) /* Other nodes may be affected now, without a change of the state. */
         reconciler_retry(&m->reconciler);
     on_wake(m);
+
     if (error != NULL) {
         on_failure(m, error);
         return;
     }
+
     m->has_listing = true;
     set_filtered(m, consul_watch_is_filtered(m->watch));
     if (m->has_changes)
         registry_set_tag_lender(m->registry, lend_tags, m, m->deps.time->now_ms);
     m->has_changes = false;
+
     if (m->is_partial) {
         on_failure(m, "some of Consul's nodes are unreadable, and import_skipped in the log names them; the others are "
                       "still imported");
         return;
     }
+
     if (m->state != CONSUL_CURRENT)
         log_event(LOG_LEVEL_INFO, m->error[0] != '\0' ? "import_resumed" : "imported", "source", "consul", NULL);
     m->error[0] = '\0';
@@ -379,6 +383,7 @@ static int follow(struct consul_import *m, const struct module_settings *setting
         m->error[0] = '\0';
         return 0;
     }
+
     CSTR_COPY(m->url, url);
     if (m->source == NULL) {
         const struct import_sink sink = {
@@ -388,6 +393,7 @@ static int follow(struct consul_import *m, const struct module_settings *setting
         set_state(m, CONSUL_UNKNOWN);
         registry_set_tag_lender(m->registry, lend_tags, m, m->deps.time->now_ms);
     }
+
     const struct consul_watch_options o = {.loop = m->deps.loop,
                                            .source = m->source,
                                            .url = url,

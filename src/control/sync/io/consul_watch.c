@@ -148,6 +148,7 @@ static bool set_options(struct consul_watch *w)
         if (w->headers == NULL)
             return false;
     }
+
     if (!curl_loop_set_trust(e, w->o.trust))
         return false;
     return curl_easy_setopt(e, CURLOPT_HTTPHEADER, w->headers) == CURLE_OK &&

@@ -185,6 +185,7 @@ void imports_tick(struct imports *m)
     struct import_counts counts;
     if (m == NULL)
         return;
+
     import_tick(m->import, m->deps.time->mono_ms);
     import_counts(m->import, &counts);
     if (counts.is_complete && !m->is_complete) {
@@ -192,11 +193,13 @@ void imports_tick(struct imports *m)
         log_event(LOG_LEVEL_INFO, "imported", "keys", LOG_NUM(counts.keys), "instances", LOG_NUM(counts.instances),
                   NULL);
     }
+
     if (m->deps.is_cluster) {
         bool has_registry = m->deps.lifecycle->upgrade != UPGRADE_HANDED_OVER;
         reconciler_tick(&m->reconciler, counts.is_complete && has_registry && m->deps.role->is_leader);
         return;
     }
+
     bool is_starting = m->startup_ms != 0;
     if (is_starting && (counts.is_complete || m->deps.time->mono_ms >= m->startup_ms)) {
         m->startup_ms = 0;
