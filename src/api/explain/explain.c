@@ -84,6 +84,7 @@ static const char *describe_health(const struct explanation *x, const struct ins
         return spec_is_from_consul(i->spec) ? SILENT_CONSUL_REASON : SILENT_CLIENT_REASON;
     if (instance_has_lost_address(i, i->spec))
         return LOST_ADDRESS_REASON;
+
     const char *limit = host_instances_limit(x->context->host_instances, i);
     if (limit != NULL && i->verdict.state == STATE_PASSING)
         return with_detail("its addresses may be incomplete", limit, buffer);
@@ -95,6 +96,7 @@ static const char *describe_health(const struct explanation *x, const struct ins
     }
     if (i->verdict.state == STATE_PASSING && instance_n_check_specs(i) == 0)
         return "nothing checks it";
+
     /* If another node runs the checks, only the alert has their output. */
     bool has_results = instance_is_overdue(i) || instance_n_checks(i) > 0;
     if (!has_results)
@@ -156,8 +158,10 @@ static const char *describe_outlook(const struct explanation *x, const struct in
         n_up = i->service->tally.n[GRADE_UP];
         reason = publish_listed(x->context->publisher, i, LISTED_SERVICE, "").reason;
     }
+
     if (instance_grade(i) == GRADE_UP || reason == REASON_HIDDEN || !served_rules[reason].is_in_name)
         return NULL;
+
     char limit[TEXT_MAX];
     if (reason == REASON_ON_EMPTY)
         snprintf(buffer, TEXT_MAX, "It stays in %s because of on_empty = all, until a better instance appears", name);
@@ -193,6 +197,7 @@ static void write_row(struct explanation *x, const struct explain_row *row)
         snprintf(subject, sizeof(subject), "%s (%s)", row->id, row->source);
     else
         CSTR_COPY(subject, row->id);
+
     char age[AGE_TEXT_MAX], text[sizeof(subject) + 2 * CHECKS_REASON_MAX + TEXT_MAX];
     format_age(x, row, age);
     bool is_served = row->rule != NULL && row->rule->is_in_name;
@@ -202,6 +207,7 @@ static void write_row(struct explanation *x, const struct explain_row *row)
     size_t len = strlen(text);
     if (row->outlook != NULL)
         snprintf(text + len, sizeof(text) - len, ". %s.", row->outlook);
+
     writer_open_map(x->w, NULL);
     writer_text(x->w, "id", row->id);
     writer_text(x->w, "state", row->state);
@@ -232,6 +238,7 @@ static void write_instance(struct explanation *x, const struct instance *i)
     const struct change *change = changelog_after(x->context->changelog, i->revision - 1);
     enum served_reason reason = publish_lookup_reason(x->context->publisher, &x->match, i);
     char cause[TEXT_MAX], outlook[TEXT_MAX], source[SOURCE_MAX + 1];
+
     struct explain_row row = {
         .id = i->spec->id,
         .state = instance_state_name(i->verdict.state),
@@ -241,12 +248,14 @@ static void write_instance(struct explanation *x, const struct instance *i)
         .source = registry_source(x->context->registry, i, source),
         .is_exact = is_about(change, i) && change->old_state != i->verdict.state,
     };
+
     if (alert != NULL && alert_kind_is_failure(alert->kind))
         row.since_us = alert->wall_us;
     else if (change != NULL)
         row.since_us = change->wall_us;
     else
         row.since_us = time->wall_us - (time->now_ms - i->registered_ms) * 1000;
+
     write_row(x, &row);
 }
 
@@ -356,8 +365,10 @@ static const char *find_similar_service(const struct explanation *x)
     const struct render_context *context = x->context;
     if (x->match.service_label[0] == '\0')
         return NULL;
+
     struct nearest near;
     nearest_init(&near, x->match.service_label);
+
     size_t n_candidates = 0;
     for (const struct service *s = registry_each(context->registry, NULL); s != NULL;
          s = registry_each(context->registry, s)) {
@@ -368,6 +379,7 @@ static const char *find_similar_service(const struct explanation *x)
         if (n_candidates == CANDIDATES_MAX)
             break;
     }
+
     struct alert *at = NULL;
     for (;;) {
         const struct alert_event *down = alert_next_vanished(context->alerts, context->client, NULL, &at);
@@ -375,6 +387,7 @@ static const char *find_similar_service(const struct explanation *x)
             break;
         nearest_offer(&near, down->service);
     }
+
     return nearest_best(&near);
 }
 
@@ -667,6 +680,7 @@ static bool warn_of_collision(struct explanation *x, const struct instance *i)
 {
     if (!spec_is_container(i->spec) || !i->spec->has_v4)
         return false;
+
     const uint8_t *v4 = i->spec->v4;
     char reverse[REVERSE_TEXT_MAX];
     reverse_format(v4, sizeof(i->spec->v4), reverse);
@@ -676,6 +690,7 @@ static bool warn_of_collision(struct explanation *x, const struct instance *i)
         return false;
     publish_lookup(x->context->publisher, &name, &found);
     hide_unreadable(x->context->client, &found);
+
     for (size_t k = 0; k < found.n_at_address; k++) {
         const struct instance *other = found.at_address[k];
         bool is_on_same_host = strcmp(spec_agent_suffix(other->spec), spec_agent_suffix(i->spec)) == 0;
@@ -697,23 +712,27 @@ static void write_warnings(struct explanation *x, const struct dns_name *name)
 {
     bool is_srv_only = name->wire[0] > 0 && name->wire[1] == '_';
     writer_open_array(x->w, "warnings");
+
     if (x->match.service != NULL && !x->match.is_static && !is_srv_only) {
         struct port_set ports = {.n = 0};
         struct publish_lookup at = x->match;
         for (const struct instance *i = publish_lookup_next(&at); i != NULL; i = publish_lookup_next(&at))
             port_set_add(&ports, i->spec->port);
+
         char warning[PORT_SET_TEXT_MAX];
         size_t n;
         const struct config_virtual *first = publish_virtuals(x->context->publisher, x->match.service->name, &n);
         if (port_set_warning(&ports, x->match.service->name, n > 0 && first->tag[0] == '\0', warning))
             writer_text(x->w, NULL, warning);
     }
+
     struct publish_lookup rest = x->match;
     for (unsigned n = 0; n < ROWS_MAX; n++) {
         const struct instance *i = publish_lookup_next(&rest);
         if (i == NULL || warn_of_collision(x, i))
             break;
     }
+
     writer_close_array(x->w);
 }
 

@@ -49,15 +49,18 @@ enum command_outcome command_shared(struct command_call *call)
         return command_fail(call, ERR_UNAVAILABLE, "shared settings are not available on this server");
     if (call->argc == 1)
         return show(call, false);
+
     if (!command_authorize(call, RIGHT_OPERATOR, NULL)) /* DIFF too, because it tells whether a secret is right. */
         return COMMAND_REPLIED;
     if (call->argc == 2 && command_is(&call->argv[1], "SECRETS"))
         return show(call, true);
+
     bool is_diff = command_is(&call->argv[1], "DIFF");
     if (call->argc < 4 || !(is_diff || command_is(&call->argv[1], "APPLY")))
         return command_bad_arg(call, 1, "SECRETS, or DIFF or APPLY with a name and a text");
     if (call->argc == 5 && !command_is(&call->argv[4], "FORCE"))
         return command_fail(call, ERR_BADARG, "only FORCE may follow the text"); /* It may be a misplaced secret. */
+
     const struct access_client *client = &call->client->access;
     const struct resp_arg *label = &call->argv[2];
     const struct shared_request request = {

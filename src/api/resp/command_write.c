@@ -233,16 +233,19 @@ enum command_outcome command_heartbeat(struct command_call *call)
     size_t n_fixed = wants_load ? 3 : 2;
     if (take_machine(call, n_fixed, &machine) > n_fixed)
         return command_bad_arg(call, n_fixed, "MACHINE and a number");
+
     const char *own = own_host(call, call->own_host);
     call->client->heartbeat_key = registry_client_key(s->registry, own, call->argv[1].text);
     struct host_client *client = registry_client(s->registry, call->client->heartbeat_key);
     if (client != NULL)
         client->machine = machine;
+
     if (!s->is_starting && registry_drain_is_inherited(s->registry, own, machine) && access_may_write_some(access)) {
         call->event =
             (struct event){.type = EVENT_OVERRIDE, .id = own, .actor = &access->actor, .u.override.is_off = true};
         return COMMAND_EVENT;
     }
+
     bool is_behind = registry_is_behind(s->registry, s->time->now_ms);
     if (wants_load)
         resp_array(&call->reply, 2);
@@ -433,9 +436,11 @@ enum command_outcome command_host(struct command_call *call)
 {
     if (call->argc == 2)
         return list_host(call);
+
     const char *host = authorized_host(call);
     if (host == NULL)
         return COMMAND_REPLIED;
+
     bool is_off = call->argc == 3 && command_is(&call->argv[2], "OFF");
     if (!is_off && !command_is(&call->argv[2], "DRAIN"))
         return command_bad_arg(call, 2, "DRAIN, or OFF without a reason");
@@ -443,10 +448,12 @@ enum command_outcome command_host(struct command_call *call)
     size_t argc = take_machine(call, 3, &machine);
     if (argc > 4)
         return command_bad_arg(call, 4, "MACHINE and a number");
+
     bool is_own_machine =
         stands_for_own_host(call->argv[1].text) && !registry_host_is_shared(call->server->registry, host, machine);
     if (!is_own_machine || !nodes_may_use(command_nodes_of(call), FEATURE_MACHINE))
         machine = 0;
+
     call->event = (struct event){
         .type = EVENT_OVERRIDE,
         .id = host,

@@ -143,11 +143,13 @@ static void continue_forget(struct protocol_state *p)
     struct pending_forget *f = &p->forget;
     if (f->node[0] == '\0')
         return;
+
     const struct node_list *nodes = p->deps.cluster->nodes;
     const struct node_info *node = nodes->find(nodes, f->node);
     struct node_report report = {.is_forgotten = false};
     if (node != NULL)
         (void)nodes->report(nodes, node, &report);
+
     if (report.is_forgotten) {
         uint64_t is_live = report.address != NULL;
         log_event(LOG_LEVEL_INFO, "node_forgotten", "node", f->node, ACTOR_LOG(f->actor), NULL);
