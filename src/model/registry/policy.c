@@ -141,16 +141,19 @@ static void apply_policy(struct registry *r, struct service_entry *s, const stru
     bool is_check_new = !is_same_check(s->check_source, policy->check);
     if (!is_check_new && is_configured == s->pub.is_configured && is_same_policy(policy, &s->pub.policy))
         return;
+
     bool did_exist = service_exists(&s->pub);
     if (policy->ttl_s < s->pub.policy.ttl_s && did_exist) {
         uint64_t cached_until_ms = now_ms + (uint64_t)s->pub.policy.ttl_s * 1000;
         s->old_ttl_until_ms = MAX(cached_until_ms, s->old_ttl_until_ms);
     }
+
     if (is_check_new)
         replace_checks(r, s, policy->check, now_ms);
     s->pub.policy = *policy;
     s->pub.policy.check = check_of_block(s->check_source);
     s->pub.is_configured = is_configured;
+
     bool does_exist = service_exists(&s->pub);
     r->counts.services += (uint64_t)does_exist - (uint64_t)did_exist;
     if (does_exist && !did_exist)
@@ -159,6 +162,7 @@ static void apply_policy(struct registry *r, struct service_entry *s, const stru
         struct registry_change *change = service_changed(r, s, CHANGE_POLICY, out);
         change->is_service_removed = !does_exist;
     }
+
     service_discard_if_unused(r, s);
 }
 
@@ -169,18 +173,22 @@ int registry_configure(struct registry *r, const struct registry_options *o, con
     for (size_t i = 0; i < n_sections; i++)
         if (service_find(r, sections[i].name) == NULL && stored_service_name_check(sections[i].name, NULL) != 0)
             return ERR_BADARG;
+
     uint32_t slack_ms = r->options.lease_slack_ms;
     r->options = *o;
     r->options.lease_slack_ms = slack_ms;
+
     for (size_t i = 0; i < n_sections; i++)
         if (service_find(r, sections[i].name) == NULL)
             service_create(r, sections[i].name);
+
     struct section_ref *refs = sort_sections(sections, n_sections);
     LIST_FOR_EACH_SAFE (struct service_entry, s, &r->order, link) {
         const struct section_ref *ref = bsearch(s->pub.folded, refs, n_sections, sizeof(*refs), name_to_ref);
         apply_policy(r, s, ref != NULL ? &ref->section->policy : defaults, ref != NULL, now_ms, out);
     }
     free(refs);
+
     r->defaults = *defaults;
     spec_unref(r->default_check);
     r->default_check = defaults->check != NULL ? check_block_new(defaults->check) : NULL;

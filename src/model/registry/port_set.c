@@ -19,12 +19,14 @@ bool port_set_warning(const struct port_set *set, const char *service, bool has_
 {
     if (set->n < 2)
         return false;
+
     char list[PORT_SET_LISTED * sizeof(", 65535") + sizeof(" and others")];
     int len = sprintf(list, "%u", set->ports[0]);
     for (size_t i = 1; i < set->n; i++)
         len += sprintf(list + len, ", %u", set->ports[i]);
     if (set->has_more)
         sprintf(list + len, " and others");
+
     len = snprintf(
         out, PORT_SET_TEXT_MAX,
         "The instances have different ports (%s), so a program that reads only A or AAAA records reaches some of "

@@ -37,6 +37,7 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
     char label[CHECK_LABEL_MAX], text[CHECK_OUTPUT_MAX];
     int worst = find_worst(checks);
     out[0] = '\0';
+
     bool is_probed = checks != NULL && checks->source != NULL && spec_is_checked_by_server(checks->source, NULL);
     bool has_timed_out = checks != NULL && checks->is_overdue && checks->renew_timeout_ms != 0;
     if (has_timed_out && !is_probed && !is_telling(checks, worst)) {
@@ -45,12 +46,14 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
     }
     if (worst < 0)
         return out;
+
     check_label(&checks->specs[worst], label);
     check_output_public(checks->states[worst].output, checks->states[worst].public_len, text);
     if (text[0] != '\0')
         snprintf(out, CHECKS_REASON_MAX, "%.80s: %.70s", label, text);
     else
         snprintf(out, CHECKS_REASON_MAX, "%.80s", label);
+
     for (char *c = out; *c != '\0'; c++)
         if (iscntrl((unsigned char)*c))
             *c = ' ';
@@ -66,6 +69,7 @@ char *change_health_reason(const struct registry_change *change, char out[CHECKS
     bool hides_failure = instance_is_overlaid(i) && i->stored.state == STATE_CRITICAL;
     bool is_from_overlay = hides_failure || finding_rules[i->verdict.finding].is_from_silent_client;
     bool is_unexplained = is_from_overlay && !instance_is_overdue(i) && !is_critical(i->checks, find_worst(i->checks));
+
     if (change->reason != NULL)
         snprintf(out, CHECKS_REASON_MAX, "%s", change->reason);
     else if (i->remote_owner != NULL && i->remote_owner->is_down)

@@ -209,6 +209,7 @@ static int split_value(char *text, struct override_request *q, const char **toke
             q->reason = value;
             return 0;
         }
+
         text = cut(value, '\n');
         if (strcmp(name, "weight") == 0)
             q->weight = value;

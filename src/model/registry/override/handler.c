@@ -14,6 +14,7 @@ static struct registry_setting *merge(const struct registry_setting *requested, 
     struct override o;
     int rc = override_decode(requested, &o, NULL);
     must(rc == 0);
+
     if (!o.has_weight) {
         o.has_weight = old->has_weight;
         o.weight = old->weight;
@@ -28,6 +29,7 @@ static struct registry_setting *merge(const struct registry_setting *requested, 
         o.has_reason = old->has_reason;
         strcpy(o.reason, old->reason);
     }
+
     struct override_encoding buffers;
     struct registry_setting merged = override_encode(&o, &buffers);
     return setting_copy(&merged);

@@ -49,6 +49,7 @@ uint64_t storage_of_instance(const struct instance_spec *spec)
     if (spec->has_host)
         bytes += HOST_BYTES;
     bytes += NAME_BYTES * attribute_count(spec, ATTRIBUTE_STATED_ID); /* Most have that name to themselves. */
+
     ATTRIBUTE_FOREACH (id) {
         size_t n = attribute_count(spec, id);
         for (size_t i = 0; i < n; i++) {
@@ -62,6 +63,7 @@ uint64_t storage_of_instance(const struct instance_spec *spec)
                 bytes += ITEM_BYTES + strlen(item.value);
         }
     }
+
     for (size_t k = 0; k < spec->n_checks; k++)
         bytes -= external_result_bytes(spec, k);
     return bytes;

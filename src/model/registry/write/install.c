@@ -77,6 +77,7 @@ static struct check_state *inherit_check(const struct entry *e, const struct ins
         *out = (struct check_state){.status = result, .is_external = true, .since_ms = now_ms, .expiry_ms = UINT64_MAX};
         return NULL;
     }
+
     check_begin(out, spec, now_ms);
     if (k + 1 == check_source->n_checks && spec_has_port_probe(check_source) && spec_is_from_consul(check_source))
         out->status = CHECK_PASSING; /* The instance is healthy until that probe says otherwise. */
@@ -84,6 +85,7 @@ static struct check_state *inherit_check(const struct entry *e, const struct ins
         inherit_remote_check(e, check_source, k, out);
         return NULL;
     }
+
     int i = previous_check(e->pub.checks->source, check_source, k);
     if (i < 0 || e->pub.checks->states[i].is_external)
         return NULL;

@@ -91,19 +91,23 @@ void op_complete(struct registry *r, const struct store_update *update, uint64_t
     must(op != NULL || r->options.is_shared); /* In a cluster, a conflict may have cancelled the operation. */
     if (op == NULL)
         return;
+
     if (update->kind == UPDATE_DONE)
         quota_commit(r, op, now_ms);
     op_untrack(r, op);
+
     if (is_return(op) && op->kind != STORE_PROXY)
         backlog_note_write(&r->backlog, op->since_ms, now_ms);
     bool is_deferred = r->options.is_shared && op->cause == OP_REMOVE; /* It fails until a peer has been reached. */
     if (update->kind != UPDATE_DONE && !is_deferred)
         r->counts.store_failures++;
+
     if (!r->options.is_shared) {
         op_apply(r, op, update, now_ms, out);
         op_end(r, op, now_ms, out);
         return;
     }
+
     if (op->cause == OP_SYNC) {
         sync_complete(r, op, update, out);
         return;
@@ -171,16 +175,20 @@ static void start_due_change(struct registry *r, struct entry *e, uint64_t now_m
 {
     if (r->is_paused)
         return;
+
     silent_review(r, e, now_ms);
     remove_postpone(e, now_ms);
     if (entry_due_ms(e, now_ms) > now_ms)
         return;
+
     checks_expire(e, now_ms);
     overdue_expire(e, now_ms);
     silent_extend_lease(e, now_ms, out);
+
     enum op_cause cause;
     if (!find_due_change(e, now_ms, &cause))
         return;
+
     struct op *op = op_new(cause, e, NULL);
     op->drains = e->pub.drains;
     if (cause == OP_MARK_SILENT) {
