@@ -53,20 +53,25 @@ static bool put_target(struct response *resp, uint16_t type, size_t name_at)
     struct selection v4 = find_target(resp, type == DNS_NS);
     if (v4.node == NULL)
         return true;
+
     source_set_template_and_regions(resp, &v4);
     struct selection v6 = v4;
+
     /* put_family writes answer records, so its effects on the header are undone afterwards. */
     uint8_t *at = resp->at;
     uint16_t flags = resp->flags;
     uint16_t n_answers = resp->n_answers;
     uint8_t extras = resp->q->extras;
+
     bool fits = put_family(resp, &v4, DNS_A, name_at);
     if (fits)
         fits = put_family(resp, &v6, DNS_AAAA, name_at);
+
     int n = resp->n_answers - n_answers;
     resp->q->extras = extras; /* QUERY_NARROWED describes the answer section. */
     resp->n_answers = n_answers;
     resp->flags = flags;
+
     if (fits)
         resp->n_additional = (uint16_t)(resp->n_additional + n);
     else
@@ -90,20 +95,24 @@ void response_put_targets(struct response *resp, const struct template_set *set,
     dns_name_fold_exact(&owner);
     /* A resolver cannot follow a referral without its in-domain glue (RFC 9471 section 3.1). */
     bool needs_glue = !resp->rq->is_tcp && is_delegation(resp, set, &owner);
+
     uint64_t seen[TARGETS_MAX];
     size_t n = MIN(set->n, TARGETS_MAX);
     for (size_t i = 0; i < n && at + set->target_at <= DNS_POINTER_MAX; i++) {
         size_t name_at = compress_skip(resp->packet, at + set->target_at, 0);
         at += RR_FIXED + wire_get16(resp->packet + at + RR_LEN_AT);
+
         struct dns_name target;
         compress_expand(resp->packet, name_at, &target);
         dns_name_fold_exact(&target);
         query_fold(resp->q, target.wire, target.len, target.len);
         if (response_is_repeated(resp, seen, i))
             continue;
+
         bool fits = put_target(resp, set->type, name_at);
         if (!fits && needs_glue && dns_name_is_under(&target, &owner))
             resp->flags |= DNS_TC;
     }
+
     query_fold(resp->q, owner.wire, owner.len, owner.len);
 }

@@ -157,6 +157,7 @@ __attribute__((noinline)) static void put_options(struct response *resp)
         resp->at += answer_nsid(resp->reader, resp->at, total_room(resp));
     if ((resp->q->extras & QUERY_NARROWED) != 0)
         put_ede(resp, resp->narrowed_ede, OPTION_FIXED + (size_t)wire_get16(resp->narrowed_ede + 2));
+
     wire_put16(options - 2, (uint16_t)(resp->at - options));
 }
 
@@ -310,6 +311,7 @@ static size_t answer_missing(struct response *resp, struct selection *sel, struc
             return finish_local(resp, item);
         }
     }
+
     /* The remaining cases are shortcuts for the commonest outcomes of that search, and reverse names out of zone. */
     if (d != NULL || reverse_is_arpa(q->exact, q->name_len)) {
         sel->node = match_member(resp, d, 0, &sel->member);
@@ -319,15 +321,18 @@ static size_t answer_missing(struct response *resp, struct selection *sel, struc
             return finish_local(resp, item);
         }
     }
+
     if (d == NULL) {
         resp->flags = 0;
         return answer_out_of_zone(resp, item);
     }
+
     const struct answer_db *db = resp->reader->db;
     if (db->withheld != NULL || answer_db_version(db) != resp->version) { /* The name may be in the table by now. */
         answer_search(resp, d);
         return finish_local(resp, item);
     }
+
     if (resp->snapshot->has_failover)
         resp->is_forwarded = response_try_failover_missing(resp, d);
     if (!resp->is_forwarded) {
@@ -504,23 +509,27 @@ static void parse_item(const struct answer_batch *b, struct answer_item *item, s
     p->sel.tmpl = NULL;
     if (item->len < DNS_HEADER_LEN || (item->packet[2] & (DNS_QR >> 8)) != 0)
         return;
+
     p->kind = PENDING_SPECIAL;
     query_parse(&p->q, item->packet, item->len, item->cap);
     if ((p->q.extras & QUERY_COOKIE) != 0)
         check_cookie(item, &p->q);
     if ((p->q.extras & QUERY_SUBNET) != 0)
         check_subnet(b->resp.snapshot, item, &p->q);
+
     if (item->is_unverified) {
         bool is_limited = apply_rate_limit(b, item, p);
         if (is_limited)
             return;
     }
+
     if (!is_name_lookup(&p->q, item->is_refused))
         return;
     if (b->resp.snapshot == NULL) {
         p->kind = PENDING_NOT_READY;
         return;
     }
+
     p->kind = PENDING_NAME;
     p->hash = hash_padded(p->q.loose, p->q.name_len, key);
 }
@@ -667,12 +676,14 @@ static void write_response(struct answer_batch *b, struct tally *t, size_t i)
         item->len = 0;
         return;
     }
+
     struct response *resp = &b->resp;
     resp->q = &p->q;
     resp->item = item;
     resp->packet = item->packet;
     resp->ra = b->ra | (item->out_of_zone & DNS_RA);
     response_begin(resp, item->cap);
+
     if (p->kind == PENDING_NAME)
         item->len = answer_name(resp, &p->sel, item);
     else if (p->kind == PENDING_SPECIAL)
@@ -685,6 +696,7 @@ static void write_response(struct answer_batch *b, struct tally *t, size_t i)
         t->forwarded++;
         return;
     }
+
     tally_response(t, resp);
     size_t counted_type = p->q.type < ANSWER_TYPES ? p->q.type : 0;
     counter_add(&b->by_type[counted_type], 1);

@@ -96,11 +96,13 @@ bool compress_put_record(struct response *resp, const uint8_t *rr)
     if (resp->n_suffixes == 0)
         add_suffixes(resp, DNS_HEADER_LEN, response_qname_len(resp));
     uint8_t n_suffixes = resp->n_suffixes;
+
     uint16_t type = wire_get16(rr + RR_TYPE_AT);
     size_t end = RR_FIXED + (size_t)wire_get16(rr + RR_LEN_AT);
     size_t at = RR_FIXED;
     if (type == DNS_MX)
         at += MX_FIXED;
+
     struct wire_writer w = wire_writer(resp->at, response_room(resp));
     wire_write(&w, rr, at);
     for (unsigned i = 0; i < template_compressible_names(type); i++) {
@@ -113,6 +115,7 @@ bool compress_put_record(struct response *resp, const uint8_t *rr)
         resp->n_suffixes = n_suffixes;
         return false;
     }
+
     wire_put16(resp->at + RR_LEN_AT, (uint16_t)(w.at - resp->at - RR_FIXED));
     resp->at = w.at;
     return true;

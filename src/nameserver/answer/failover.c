@@ -107,6 +107,7 @@ bool response_try_failover_missing(struct response *resp, const struct snapshot_
         return false;
     if (host_lookup_domain(q->exact) != NULL) /* An agent tests its way to this cluster. */
         return false;
+
     /* The closest ancestor below the apex that has data decides. */
     size_t at = 0;
     for (int i = 0; i < LABELS_MAX; i++) {
@@ -122,10 +123,12 @@ bool response_try_failover_missing(struct response *resp, const struct snapshot_
         if (tmpl != NULL)
             return false;
     }
+
     /* The service is unknown. Resolver search lists produce names such as www.example.com.service.local. */
     size_t n_labels = count_own_labels(q, d);
     if (n_labels > 2)
         return false;
+
     struct failover_list targets = d->failover;
     targets.may_be_foreign = n_labels == 2;
     return mark_failover(resp, &targets);

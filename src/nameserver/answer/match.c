@@ -90,10 +90,12 @@ static struct name_match descend(const struct response *resp, const struct snaps
     size_t n_labels = 0;
     for (size_t at = 0; at < apex_at; at += 1U + q->exact[at])
         labels[n_labels++] = (uint8_t)at;
+
     for (size_t at = apex_at;; at = labels[--n_labels]) {
         const struct answer_node *node = match_suffix(resp, at);
         if (node == NULL)
             return (struct name_match){.kind = MATCH_MISSING, .at = at};
+
         bool is_whole_name = at == 0;
         bool is_cut = at != apex_at && has_static_set(node, DNS_NS);
         bool is_answered_by_parent = is_whole_name && q->type == DNS_DS;

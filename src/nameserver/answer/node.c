@@ -163,6 +163,7 @@ static bool put_substitution(struct response *resp, const struct name_match *m, 
         counter_add(&resp->reader->counters.yxdomain, 1);
         return false;
     }
+
     struct dns_name name;
     uint8_t cname[RR_FIXED + DNS_NAME_MAX];
     compress_expand(resp->packet, name_at, &name);
@@ -172,6 +173,7 @@ static bool put_substitution(struct response *resp, const struct name_match *m, 
     wire_put16(cname + RR_LEN_AT, (uint16_t)len);
     memcpy(cname + RR_FIXED, name.wire, m->at);
     memcpy(cname + RR_FIXED + m->at, dname + RR_FIXED, len - m->at);
+
     if (compress_put_record(resp, cname))
         resp->n_answers++;
     else
@@ -315,15 +317,18 @@ static void follow_chain(struct response *resp, struct chain *c, const uint8_t *
         bool did_fit = resp->at > link && (resp->flags & DNS_TC) == 0; /* Over TCP, TC is not set. */
         if (!did_fit)
             return;
+
         struct dns_name target;
         c->name_at = compress_skip(resp->packet, (size_t)(link - resp->packet) + RR_FIXED, 0);
         compress_expand(resp->packet, c->name_at, &target);
         query_fold(q, target.wire, target.len, target.len);
+
         const struct snapshot_domain *d = response_domain(resp);
         if (d == NULL) {
             response_forward_partial(resp);
             return;
         }
+
         c->n++;
         if (response_is_repeated(resp, c->names, c->n))
             return;

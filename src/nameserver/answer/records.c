@@ -63,12 +63,14 @@ static struct template_set_source *add_sampled_set(struct rrset_builder *b, stru
         n_wanted = MIN(n_wanted, b->policy.max_answers);
         n_required = 1; /* Further addresses in a subset are only fallbacks, which do not justify a larger window. */
     }
+
     struct sample_request request = {
         .list = b->view.list,
         .filter = filter,
         .limit = MAX(n_wanted + 1, WINDOW_MIN),
         .by_priority = b->type == DNS_SRV || b->policy.standby != STANDBY_MIXED,
     };
+
     const struct member_window previous = extent->window;
     for (;;) {
         struct member_sample sample;
@@ -81,6 +83,7 @@ static struct template_set_source *add_sampled_set(struct rrset_builder *b, stru
             extent->n_members = sample.n;
             return set;
         }
+
         template_source_reset(b->source);
         extent->window = previous;
         request.limit *= WINDOW_GROWTH;

@@ -37,8 +37,10 @@ region_addresses_of(const struct member_view *view, const struct member *m, stru
         scratch->ttl_max_s = UINT32_MAX;
         return scratch;
     }
+
     if (spec->has_host && m->has_extra && m->extra->addresses != NULL)
         return m->extra->addresses;
+
     scratch->n_v4 = spec->has_v4;
     scratch->n_v6 = spec->has_v6;
     scratch->v4 = &spec->v4;

@@ -38,12 +38,14 @@ static uint32_t next_index(const struct response *resp, const struct selection *
     bool has_rotation = sel->entry->tag != 0; /* Additional records have none. */
     if (set->order == ORDER_RANDOM || !has_rotation)
         return (uint32_t)(rng_u64(&resp->reader->rng) >> 32);
+
     const struct answer_path *path = &resp->item->path;
     uint64_t key = resp->reader->db->key;
     uint64_t rrset = (uint64_t)(sel->entry->tag ^ sel->tmpl->salt) << 32;
     uint64_t transaction = 0;
     if (path->port != 0)
         transaction = rrset | (uint32_t)path->port << 16 | wire_get16(resp->packet);
+
     uint64_t client_hash = hash_mix(client.high ^ key, client.low ^ ~key);
     const struct rotation_query q = {
         .client = hash_mix(client_hash, (rrset | path->server) ^ key),

@@ -321,6 +321,7 @@ static bool put_equal_extras(struct response *resp, const struct template_group 
     size_t len = step * g->n;
     if (len > response_room(resp) || answers_at + rr_len * g->n > DNS_POINTER_MAX)
         return false;
+
     memcpy(resp->at, (const uint8_t *)template_at(x->sel->tmpl, g->extra) + step * first, len);
     size_t pointer = compression_pointer(answers_at + x->sel->set->target_at);
     uint16_t n = 0;
@@ -334,6 +335,7 @@ static bool put_equal_extras(struct response *resp, const struct template_group 
         for (uint8_t *at = resp->at; at < end; at += step, pointer += rr_len)
             n = (uint16_t)(n + patch_extra(at, at + step, (uint16_t)pointer, x));
     }
+
     resp->n_additional = (uint16_t)(resp->n_additional + n);
     resp->at = end;
     return true;
@@ -392,6 +394,7 @@ bool response_put_set(struct response *resp, const struct selection *sel, uint16
     const struct template_set *set = sel->set;
     uint32_t ttl_s = effective_ttl(resp, sel);
     uint8_t *start = resp->at;
+
     uint32_t n = set->n_answers;
     uint32_t written;
     if (set->shape == TEMPLATE_BALANCED)
@@ -401,11 +404,13 @@ bool response_put_set(struct response *resp, const struct selection *sel, uint16
     resp->n_answers = (uint16_t)(resp->n_answers + written);
     if (owner != TEMPLATE_OWNER || ttl_s != set->ttl_s)
         patch_records(start, resp->at, owner, ttl_s);
+
     if (written < n) {
         if (needs_tc(resp, sel, written))
             resp->flags |= DNS_TC;
         return false;
     }
+
     if (set->target_at == 0)
         return true;
     size_t answers_at = (size_t)(start - resp->packet);

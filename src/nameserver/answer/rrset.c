@@ -81,6 +81,7 @@ __attribute__((always_inline)) static inline void add_address(const struct rrset
             *slot = (uint32_t)s->n_rrs;
             return;
         }
+
         struct template_rr *rr = &s->rrs[*slot - 1];
         if (memcmp(s->bytes.data + rr->rdata, address, len) != 0)
             continue;
@@ -235,6 +236,7 @@ static void add_srv_record(const struct rrset_builder *b, struct template_set_so
     const struct address_set *a = region_addresses_of(&b->view, m, &scratch);
     if (a->n_v4 + a->n_v6 == 0)
         return; /* The host name is unresolved, and a target without an address is useless. */
+
     struct template_rr *rr = template_source_begin_rr(s);
     rr->priority = m->priority;
     rr->weight = member_srv_weight(m);
@@ -244,6 +246,7 @@ static void add_srv_record(const struct rrset_builder *b, struct template_set_so
     buf_append(&s->bytes, head, sizeof(head));
     put_target(&s->bytes, m, m->target, b->view.list->upper_case, &b->domain->apex);
     template_source_end_rr(s, rr);
+
     uint32_t ttl_s = ttl_of(b, a);
     set->ttl_s =
         MIN(set->ttl_s, ttl_s); /* A lease that is about to end gives additional records the TTL of the RRset. */

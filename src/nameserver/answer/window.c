@@ -40,14 +40,17 @@ static void keep_window(struct member_sample *s, const struct sample_request *rq
         first = priority_start(s, priority);
         end = priority_start(s, priority + 1);
     }
+
     w->n_members = (uint32_t)s->n;
     w->has_fixed_part = first > 0;
     s->n = first;
+
     size_t n_blocks = rq->limit - first;
     if (n_blocks == 0) { /* The fixed part fills the only window. */
         w->index = 0;
         return;
     }
+
     size_t n_windows = (end - first) / n_blocks;
     w->index %= (uint32_t)n_windows;
     for (size_t block = first; block < end; block += n_windows) {

@@ -50,6 +50,7 @@ static void save_listed(struct defaults_memory *memory, const struct defaults_ho
         memory->was_connected = false;
         memory->was_tunneled = false;
     }
+
     const struct forward_server *first = &memory->saved.servers[0];
     enum defaults_reach reach = host->reach_of(host->arg, first);
     if (is_connected(reach)) {
@@ -58,6 +59,7 @@ static void save_listed(struct defaults_memory *memory, const struct defaults_ho
     } else if (reach == REACH_TUNNEL && !memory->was_connected) {
         memory->was_tunneled = true;
     }
+
     if (has_records(host) && !server_list_has(&memory->recorded, first)) {
         memory->recorded = host->uplink;
         server_list_add_all(&memory->recorded, &host->vpn);

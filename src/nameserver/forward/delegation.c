@@ -43,6 +43,7 @@ bool forward_referral_read(struct forward_referral *out, const struct dns_name *
 {
     if (!may_be_referral(packet))
         return false;
+
     struct dns_records r = {.packet = packet, .len = len, .at = at};
     int n_delegations = 0;
     out->zone.n_servers = out->n_names = 0;
@@ -52,8 +53,10 @@ bool forward_referral_read(struct forward_referral *out, const struct dns_name *
             return false; /* A negative response may list name servers too (RFC 2308 section 2.2). */
         if (!is_delegation_of(&r, name) || !dns_records_target(&r, &server))
             continue;
+
         n_delegations++;
         out->zone.cut = r.owner;
+
         bool has_glue = forward_zone_add_addresses(&out->zone, &server, packet, len, at);
         if (has_glue || dns_name_is_under(&server, &r.owner)) /* A server inside its own zone cannot be looked up. */
             continue;

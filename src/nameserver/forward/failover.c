@@ -163,6 +163,7 @@ static size_t respond_remote(struct forward *f, const struct forward_waiter *w, 
     struct forward_query remote;
     if (!forward_query_rename(&failover->query, failover->targets.apex_len, &route->domain, &remote))
         return 0;
+
     const struct dns_name from = forward_query_copy_name(&remote);
     const struct dns_name to = forward_query_copy_name(&failover->query);
     bool has_opt = forward_query_has_opt(&failover->query);
@@ -172,12 +173,14 @@ static size_t respond_remote(struct forward *f, const struct forward_waiter *w, 
                                               .ttl_max_s = failover->targets.ttl_s,
                                               .is_tcp = failover->query.is_tcp,
                                               .has_no_opt = !has_opt};
+
     size_t reserved = has_opt ? reason->len : 0;
     size_t n = forward_rename(&renaming, packet, len, f->copy, w->limit - reserved);
     if (n > 0 && forward_is_truncated(f->copy))
         n = forward_rename(&renaming, packet, len, f->copy, w->limit);
     if (n == 0)
         return 0;
+
     dns_set_flags(f->copy, DNS_AA); /* The name is in a local zone, so the response is authoritative. */
     forward_rename_rotate(f->copy, n, forward_random(f));
     return forward_add_option(f->copy, n, w->limit, reason->bytes, reason->len);

@@ -70,6 +70,7 @@ struct forward_waiter *forward_waiter_new(struct forward *f, const struct forwar
     bool has_room = f->usage[shares->bucket] < n_free && n_free > f->n_waiters / RESERVE_DIVISOR;
     if (!has_room && !displace_waiter(f, shares, now_ms))
         return NULL;
+
     struct forward_waiter *w;
     if (list_is_empty(&f->free_waiters)) {
         w = &f->waiters[f->n_ever_used++];
@@ -77,11 +78,13 @@ struct forward_waiter *forward_waiter_new(struct forward *f, const struct forwar
         w = CONTAINER_OF(f->free_waiters.next, struct forward_waiter, link);
         list_remove(&w->link);
     }
+
     w->shares = *shares;
     w->generation = f->generation;
     w->inflight = NULL;
     w->is_failover = w->is_chase = false;
     list_init(&w->link);
+
     forward_shares_charge(f, shares);
     f->n_busy++;
     return w;
@@ -318,8 +321,10 @@ void forward_complete(struct forward *f, struct forward_inflight *inflight, uint
     bool needs_probe = suggests_loop(inflight, packet);
     struct list unserved;
     list_init(&unserved);
+
     if (f->options.is_behind_cache && inflight->query.is_live && !inflight->query.is_backup)
         forward_clear_ttls(packet, len, inflight->query.end);
+
     inflight_end(f, inflight);
     LIST_WHILE_FIRST (struct forward_waiter, w, &inflight->waiters, link) {
         forward_waiter_leave(f, w, false);
@@ -331,6 +336,7 @@ void forward_complete(struct forward *f, struct forward_inflight *inflight, uint
             list_push(&unserved, &w->link);
     }
     continue_waiters(f, &unserved, now_ms);
+
     if (is_probe)
         complete_probe(f, inflight, packet, len, now_ms);
     else if (needs_probe)
@@ -589,8 +595,10 @@ void forward_configure(struct forward *f, const struct forward_options *options,
 {
     if (memcmp(&f->options, options, sizeof(*options)) == 0)
         return;
+
     MAP_FOR_EACH (struct forward_inflight, inflight, &f->inflight, node)
         forward_attempts_close(f, inflight);
+
     memcpy(&f->options, options, sizeof(*options));
     f->has_clusters = false;
     f->live_route = NULL;
@@ -600,10 +608,12 @@ void forward_configure(struct forward *f, const struct forward_options *options,
         if (route->is_live && f->live_route == NULL)
             f->live_route = route;
     }
+
     for (uint32_t i = 0; i < f->n_ever_used; i++) /* The route numbers of the clusters may have changed. */
         f->failovers[i].is_outdated = true;
     upstreams_reset(f);
     forward_cache_reset(f->cache, options->cache_bytes, options->stale_ms);
+
     MAP_FOR_EACH (struct forward_inflight, inflight, &f->inflight, node)
         inflight_restart(f, inflight, now_ms);
     forward_loop_probe(f, forward_replaceable_servers(f), now_ms);

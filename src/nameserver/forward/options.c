@@ -41,6 +41,7 @@ static int upstream_parse(const char *text, struct config_upstream *out, struct 
     if (strcmp(text, "none") == 0 || strcmp(text, "yes") == 0) /* These mistakes would otherwise parse as host names. */
         return err_set(e, ERR_BADARG, "invalid value \"%s\": expected upstream servers, or no to disable forwarding",
                        text);
+
     out->port = DNS_PORT;
     if (inet_pton(AF_INET, text, out->address) == 1)
         return 0;
@@ -50,6 +51,7 @@ static int upstream_parse(const char *text, struct config_upstream *out, struct 
     }
     if (parse_host(text, out))
         return 0;
+
     struct config_listen at;
     int rc = config_listen_parse(text, &at, NULL); /* An address with a port. */
     if (rc != 0 || at.is_unix || at.port == 0)
@@ -57,6 +59,7 @@ static int upstream_parse(const char *text, struct config_upstream *out, struct 
                        "invalid upstream \"%.60s\": expected an address or host (192.0.2.53, 192.0.2.53:5353, "
                        "[2001:db8::53]:5353, dns.example.com) or a file such as /etc/resolv.conf",
                        text);
+
     memset(out->host, 0, sizeof(out->host));
     out->is_v6 = at.is_v6;
     memcpy(out->address, at.address, sizeof(out->address));
@@ -137,10 +140,12 @@ static int init(const struct ini_section *s, struct config *c, struct err *e)
         f->domains = f + 1;
         return 0;
     }
+
     if (strpbrk(s->name, "*/\"' ") != NULL)
         return ini_error(s, NULL, e,
                          "expected a domain, such as [forward corp.example], which includes its subdomains; for "
                          "reverse lookups, use a zone such as 168.192.in-addr.arpa");
+
     for (size_t i = 0; i < s->section->n_rows; i++) {
         const char *key = s->section->rows[i].key;
         bool is_per_domain =
@@ -150,6 +155,7 @@ static int init(const struct ini_section *s, struct config *c, struct err *e)
     }
     if (ini_value(s, "upstreams") == NULL)
         return ini_error(s, NULL, e, "a forwarded domain requires upstreams, such as upstreams = 10.0.0.1");
+
     int rc = option_domain_parse(s->name, &f->domain, e);
     if (rc != 0)
         return rc;
@@ -198,8 +204,10 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
     struct config_forward *f = s->values;
     if (s->name != NULL)
         return 0;
+
     f->n_domains = config_values(c, s->section)->n - 1;
     detect_local_resolver(s, c);
+
     if (!f->allow.has_local && f->allow.n == 0)
         return ini_error(s, "allow", e,
                          "at least one network is required, such as local; to disable forwarding, set upstreams = no");
@@ -208,6 +216,7 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
                          "only valid in a per-domain section, such as [forward dc2.service.local]");
     if (f->is_live)
         return ini_error(s, "live", e, "only valid in a per-domain section, such as [forward service.local]");
+
     int rc = resolve_failover(ini_find_section(s->ini, &dns_section), f, &c->dns.failover, &c->dns.policy, e);
     if (rc != 0)
         return rc;

@@ -81,6 +81,7 @@ static void write_owner(struct rename_context *ctx, const struct dns_name *name)
             wire_write_u16(&ctx->out, (uint16_t)(DNS_POINTER_FLAG | (ctx->anchor_at + anchor_skipped)));
             return;
         }
+
         /* Drop the first label of the longer suffix. */
         if (name_left >= anchor_left)
             name_skipped += 1U + name_suffix[0];
@@ -180,18 +181,21 @@ static bool rewrite_record(struct rename_context *ctx)
         ctx->is_malformed = true;
         return false;
     }
+
     uint16_t type = wire_get16(ctx->packet + ctx->at);
     size_t end = ctx->at + DNS_RR_FIXED + wire_get16(ctx->packet + ctx->at + DNS_RR_RDLENGTH_AT);
     if (end > ctx->len) {
         ctx->is_malformed = true;
         return false;
     }
+
     const uint8_t *rdata = rewrite_fields(ctx, &owner, type, end);
     ctx->at = end;
     if (!may_keep_record(ctx, type)) {
         ctx->out = before;
         return false;
     }
+
     /* The target of a CNAME owns the next records. A renamed response keeps the question as its anchor. */
     bool can_be_anchor = ctx->rule->from == NULL && !ctx->is_malformed && ctx->out.at - ctx->start <= DNS_POINTER_MAX;
     if (type == DNS_CNAME && can_be_anchor)
@@ -249,6 +253,7 @@ size_t forward_rename(const struct forward_renaming *rule, const uint8_t *packet
     struct dns_name question;
     if (len < DNS_HEADER_LEN || dns_question_count(packet) != 1)
         return 0;
+
     wire_write(&ctx.out, packet, DNS_HEADER_LEN);
     read_renamed(&ctx, &question);
     if (ctx.is_malformed || len - ctx.at < DNS_QUESTION_FIXED)
@@ -258,10 +263,12 @@ size_t forward_rename(const struct forward_renaming *rule, const uint8_t *packet
     if (ctx.out.failed)
         return 0;
     ctx.at += DNS_QUESTION_FIXED;
+
     ctx.start = out;
     set_anchor(&ctx, DNS_HEADER_LEN);
     if (dns_additional_count(packet) > 0 && !rule->has_no_opt)
         ctx.opt_reserve = OPT_RESERVE;
+
     rewrite_sections(&ctx, out);
     if (ctx.is_malformed)
         return 0;

@@ -321,10 +321,12 @@ static uint64_t send_next_attempt(struct forward *f, struct forward_inflight *in
             if (!has_socket)
                 return now_ms + BUSY_MS;
         }
+
         uint8_t server = take_next_server(f, inflight);
         inflight->n_attempts++;
         if (!send_attempt(f, inflight, server, now_ms))
             continue;
+
         if (inflight->route->is_ordered) {
             inflight->turn = server;
             inflight->turn_started_ms = now_ms;
@@ -334,6 +336,7 @@ static uint64_t send_next_attempt(struct forward *f, struct forward_inflight *in
             recheck_idle_server(f, inflight, now_ms);
         return now_ms + ((uint64_t)forward_server_rto_ms(f, server) << inflight->round);
     }
+
     if (!has_open)
         return now_ms; /* The query fails. */
     return forward_inflight_is_ordered(inflight) ? now_ms + copy_interval_ms(f) : inflight->deadline_ms;
@@ -573,6 +576,7 @@ static void handle_error(struct forward *f, struct forward_inflight *inflight, u
         inflight->omits_opt = true;
         send_attempt(f, inflight, server, now_ms);
     }
+
     suspect_loop(f, inflight, now_ms);
     if (has_current_attempt(inflight))
         return;
@@ -581,11 +585,13 @@ static void handle_error(struct forward *f, struct forward_inflight *inflight, u
         forward_attempt_next(f, inflight, now_ms);
         return;
     }
+
     end_race(f, inflight, now_ms);
     if (forward_cache_has_stale(f->cache, &inflight->query, now_ms)) {
         forward_fail(f, inflight, FORWARD_NO_EDE, now_ms);
         return;
     }
+
     counter_add(&f->counters.answered, 1);
     bool follows_cname = dns_answer_count(packet) > 0; /* Such an error may concern only a local target. */
     if (!follows_cname && !forward_inflight_is_flushed(f, inflight))
@@ -616,6 +622,7 @@ void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t l
         handle_unmatched(f, sock, packet, len, now_ms);
         return;
     }
+
     struct forward_inflight *inflight = attempt->inflight;
     uint8_t server = attempt->server;
     bool has_alternative = inflight->route->is_ordered && inflight->servers != forward_server_bit(server);
@@ -629,11 +636,13 @@ void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t l
         packet = rewrite_response(f, inflight, packet, &len);
     }
     forward_ptr_convert_refusal(f, inflight, packet);
+
     bool is_error = forward_is_server_error(dns_rcode(packet));
     forward_server_responded(f, attempt, is_error ? dns_rcode(packet) : 0, now_ms);
     attempt_close(f, attempt, true);
     if (is_error && inflight->route->is_ordered) /* Only an earlier copy may still succeed. */
         close_attempts_at(f, inflight, server, attempt->sent_ms, FORWARD_NO_SOCKET);
+
     if (is_error)
         handle_error(f, inflight, server, packet, len, now_ms);
     else
@@ -648,9 +657,11 @@ void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
     forward_socket_deactivate(f, sock);
     list_init(&attempts);
     list_splice(&attempts, &socket->attempts);
+
     /* Many firewalls block TCP, so only UDP failures affect the upstream's health. */
     if (!socket->is_tcp && !list_is_empty(&attempts))
         forward_server_unreachable(f, socket->server, now_ms);
+
     LIST_WHILE_FIRST (struct forward_attempt, attempt, &attempts, link) {
         counter_add(&f->counters.unreachable, 1);
         attempt_remove(f, attempt);
@@ -658,6 +669,7 @@ void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
          * either, because hosts limit the rate of their ICMP errors. */
         if (upstream->waiting_since_ms == attempt->sent_ms)
             upstream->waiting_since_ms = 0;
+
         if (socket->is_tcp) /* If TCP was forced, return to UDP, on a port that the attacker has not found. */
             attempt->inflight->force_tcp = false;
         else /* An upstream that has stopped will not answer what it had received before. */
@@ -665,5 +677,6 @@ void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
         if (!has_current_attempt(attempt->inflight))
             forward_attempt_next(f, attempt->inflight, now_ms);
     }
+
     forward_socket_retire(f, sock);
 }

@@ -257,6 +257,7 @@ size_t forward_remove_cookie(uint8_t *packet, size_t len)
     const uint8_t *opt = find_opt(packet, len);
     if (opt == NULL)
         return len;
+
     uint8_t *fixed = packet + (opt - packet);
     uint8_t *options = fixed + DNS_RR_FIXED;
     size_t kept_len = 0;
@@ -267,12 +268,14 @@ size_t forward_remove_cookie(uint8_t *packet, size_t len)
         wire_take(&r, wire_u16(&r));
         if (r.failed)
             break;
+
         if (code == DNS_OPTION_COOKIE)
             continue;
         size_t option_len = (size_t)(r.at - option);
         memmove(options + kept_len, option, option_len);
         kept_len += option_len;
     }
+
     wire_put16(fixed + DNS_RR_RDLENGTH_AT, (uint16_t)kept_len);
     return (size_t)(options - packet) + kept_len;
 }
@@ -320,13 +323,16 @@ static void limit_ttls(uint8_t *packet, size_t len, size_t question_end, uint32_
         const uint8_t *fixed = wire_take_record(&r, &rdata);
         if (fixed == NULL)
             return;
+
         uint16_t type = wire_get16(fixed);
         if (type == DNS_OPT) /* Its TTL field holds flags. That of TSIG is 0, and so stays as it is. */
             continue;
+
         uint32_t max_s = limit_s;
         bool is_authority = i >= answer_end && i < authority_end;
         if (is_authority && type == DNS_SOA)
             max_s = MIN(max_s, negative_max_s(rdata, wire_get16(fixed + DNS_RR_RDLENGTH_AT)));
+
         uint8_t *field = packet + (fixed - packet) + DNS_RR_TTL_AT;
         uint32_t ttl_s = wire_get32(field);
         if (ttl_s > INT32_MAX)

@@ -195,12 +195,14 @@ void host_cache_subscribe(struct host_cache *cache, const char *name, uint64_t n
         host->is_idle = false;
         cache->n_idle--;
     }
+
     charge_host(cache, host, sub);
     host->n_subscribers++;
     if (host->n_subscribers == 1)
         count_subscribed(cache, host, 1);
     list_push(&host->subscribers, &sub->link);
     sub->host = host;
+
     sub->is_waiting = host->is_running || host->timer.deadline_ms <= now_ms;
     if (host->is_running)
         return;
@@ -367,6 +369,7 @@ static bool store_result(struct host *host, const struct host_answer *a, uint64_
     }
     if (a->is_from_cluster)
         host->timer.deadline_ms = now_ms + HOST_CACHE_CLUSTER_MS;
+
     host->addresses = a->addresses;
     bool keep_v4 = keep_stale(&host->v4_ms, a->is_v4_unknown, now_ms);
     bool keep_v6 = keep_stale(&host->v6_ms, a->is_v6_unknown, now_ms);
@@ -374,6 +377,7 @@ static bool store_result(struct host *host, const struct host_answer *a, uint64_
         host_addresses_add(&host->addresses, false, before.v4[i]);
     for (size_t i = 0; keep_v6 && i < before.n_v6; i++)
         host_addresses_add(&host->addresses, true, before.v6[i]);
+
     bool is_changed = memcmp(&host->addresses, &before, sizeof(before)) != 0;
     if (keep_v4 && keep_v6)
         return is_changed;

@@ -263,6 +263,7 @@ static void resolve_target(struct host_instances *r, struct target *target, uint
     struct resolution resolution = {.target = target, .now_ms = now_ms};
     const struct resolve_callbacks callbacks = {
         .on_service = on_service, .on_external = on_external, .local_name_of = local_name_of, .arg = &resolution};
+
     struct resolve_result result;
     struct input *old = target->inputs; /* Freed last, so that the cache keeps the external names. */
     target->inputs = NULL;
@@ -271,10 +272,12 @@ static void resolve_target(struct host_instances *r, struct target *target, uint
     if (is_over_quota && result.limit != NULL)
         wait_for_quota(r, target);
     free_inputs(r, old);
+
     list_move(&r->by_zones, &target->zones.link);
     *cost += result.cost;
     target->reason = result.reason;
     target->limit = result.limit;
+
     if (address_set_is_equal(target->addresses, result.addresses)) {
         address_set_unref(result.addresses);
         return;
@@ -296,18 +299,21 @@ void host_instances_resolve(struct host_instances *r, uint64_t now_ms)
     if (have_zones_changed(r))
         list_splice(&r->changed, &r->by_zones);
     r->zone_version = publish_zone_version(r->publisher);
+
     struct author *relieved = find_relieved(r);
     if (relieved != NULL) {
         list_splice(&r->changed, &relieved->limited);
         list_remove(&relieved->waiting);
     }
     distribute_changes(r);
+
     size_t cost = 0;
     while (!list_is_empty(&r->turns) && cost < COST_PER_BATCH) {
         struct author *author = CONTAINER_OF(r->turns.next, struct author, turn);
         list_remove(&author->turn);
         if (list_is_empty(&author->changed))
             continue;
+
         struct target *target = CONTAINER_OF(author->changed.next, struct input, link)->target;
         resolve_target(r, target, now_ms, &cost);
         set_charge(r, target, unpaid_bytes(target));

@@ -37,6 +37,7 @@ static void fill_snapshot(struct publisher *p, const struct publish_options *o, 
     snap->ttl_floor_s = publish_ttl_floor_s(o);
     snap->has_failover = o->has_failover;
     set_options(snap, &o->answer);
+
     for (size_t i = 0; i < o->n_domains; i++) {
         struct snapshot_domain *d = &snap->domains[i];
         d->apex = o->domains[i].apex;
@@ -48,8 +49,10 @@ static void fill_snapshot(struct publisher *p, const struct publish_options *o, 
     }
     for (size_t i = 0; i < o->n_clusters; i++)
         snap->domains[o->n_domains + i].apex = o->clusters[i];
+
     if (o->regions.n > 0)
         snap->regions = regions_new(&o->regions);
+
     const struct snapshot *old = publisher_snapshot(p);
     if (old != NULL)
         table_reserve(&snap->table, &old->table);

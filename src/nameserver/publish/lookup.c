@@ -159,6 +159,7 @@ static void lookup_service(const struct publisher *p, struct name_parts parts, s
     const struct service *s = registry_service(p->registry, parts.service);
     if (s == NULL || s->is_hidden || publish_is_withheld(p, s->folded))
         return;
+
     if (parts.label != NULL)
         out->only = registry_instance(s, parts.label);
     if (out->only != NULL) {
@@ -173,6 +174,7 @@ static void lookup_service(const struct publisher *p, struct name_parts parts, s
         out->is_id = n->shared.kind == NAME_STATED_ID;
         out->at.list = pub_latest_list(n);
     }
+
     out->service = s;
     out->is_peers = parts.is_peers;
 }

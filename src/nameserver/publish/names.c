@@ -96,6 +96,7 @@ struct pub_name *pub_name_find_or_create(struct publisher *p, struct pub_name *h
     struct pub_name *n = pub_name_find(p, head, kind, label);
     if (n != NULL)
         return n;
+
     size_t len = strlen(label);
     size_t size = offsetof(struct pub_name, shared.label) + len + 1;
     n = xcalloc(1, MAX(size, sizeof(*n))); /* A short label fits in the struct's padding. */
@@ -105,6 +106,7 @@ struct pub_name *pub_name_find_or_create(struct publisher *p, struct pub_name *h
     n->shared.service = &n->shared;
     n->shared.kind = (uint8_t)kind;
     memcpy(n->shared.label, label, len + 1);
+
     if (head != NULL) {
         n->shared.service = &head->shared;
         list_push(&head->link, &n->link);

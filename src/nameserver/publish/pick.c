@@ -205,16 +205,19 @@ static bool set_filters(const struct publisher *p, const struct pick_request *rq
     c->name = c->service->publish;
     if (c->name == NULL)
         return false;
+
     if (rq->port != NULL) {
         if (strlen(rq->port) >= sizeof(c->port_label))
             return false;
         c->port = label_fold(rq->port, c->port_label);
     }
+
     if (rq->tag == NULL)
         return true;
     c->only = registry_instance(c->service, rq->tag);
     if (c->only != NULL) /* An ID takes precedence over a tag. */
         return true;
+
     char label[TAG_MAX + 1];
     if (strlen(rq->tag) >= sizeof(label))
         return false;

@@ -46,6 +46,7 @@ void publisher_free(struct publisher *p)
 {
     if (p == NULL)
         return;
+
     MAP_FOR_EACH_SAFE (struct pub_name, n, &p->names, node)
         if (n != pub_head(n))
             pub_name_retire(p, n);
@@ -56,12 +57,14 @@ void publisher_free(struct publisher *p)
         retire_free_all(&p->replaced);
     }
     retire_free_all(&p->replaced);
+
     pub_failed_expire(p, UINT64_MAX);
     while (p->db->withheld != NULL) {
         struct withheld_service *w = p->db->withheld;
         p->db->withheld = w->next;
         free(w);
     }
+
     map_fini(&p->names);
     map_fini(&p->failed.names);
     template_source_fini(&p->source);
@@ -203,6 +206,7 @@ int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
     if (mono_ms > now_ms)
         lag_ms = mono_ms - now_ms;
     atomic_store_explicit(&db->lease_lag_ms, lag_ms, memory_order_relaxed);
+
     int rc = 0;
     if (publisher_snapshot(p) != NULL) {
         pub_regions_queue_reviews(p);
@@ -214,6 +218,7 @@ int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
         pub_failed_expire(p, now_ms);
         pub_spillover_report(p);
     }
+
     pub_serial_update(p, mono_ms);
     rcu_flush(&db->rcu, &db->batch);
     return rc;

@@ -200,14 +200,17 @@ static bool search_list(struct search *s, const struct member_list *list, struct
             fail_at_limit(s, TOO_MANY);
             break;
         }
+
         bool is_extra = (slot_flags(slot) & filter.extra_states) != 0;
         if (!is_extra && !is_in_service(slot, filter.name))
             continue;
+
         const struct member *m = slot_member(slot);
         if (!has_address)
             active_priority = m->priority;
         if (m->priority > active_priority && !filter.has_standby)
             break;
+
         if (search_instance(s, m->instance))
             has_address = true;
         if (is_full(s))

@@ -76,6 +76,7 @@ int publish_static_text(const struct publisher *p, const struct dns_name *apex, 
     const struct snapshot_domain *d = snapshot_domain_of(snap, apex->wire, apex->len);
     if (d == NULL || d->apex.len != apex->len)
         return ERR_NOTFOUND;
+
     const struct zone *z = p->zones[d - snap->domains];
     for (; z != NULL && *cursor < z->n; (*cursor)++) {
         const struct zone_rrset *set = &z->rrsets[*cursor];
@@ -87,6 +88,7 @@ int publish_static_text(const struct publisher *p, const struct dns_name *apex, 
             write_record(&owner, set->type, set->ttl, set->rdata[i], out);
     }
     *cursor = 0;
+
     struct dns_name name = *apex;
     if (dns_name_prepend(&name, "ns", 2) == 0)
         write_added(p, &name, out);

@@ -292,6 +292,7 @@ void publish_virtual_targets(struct publisher *p, const struct config_virtual *v
     bool is_published = name != NULL && pub_latest_list(name) != NULL;
     if (service == NULL || (!is_published && !is_withheld))
         return;
+
     struct virtual_search s = {
         .p = p, .is_v6 = v->at.is_v6, .client_region = pub_region_of_client(p->regions, client, client_len)};
     if (is_withheld)
@@ -300,6 +301,7 @@ void publish_virtual_targets(struct publisher *p, const struct config_virtual *v
         collect(&s, name, out);
     if (v->tag[0] != '\0')
         collect_demoted(&s, service, v->tag, out);
+
     if (s.n > 0) {
         if (is_withheld || !share_by_region(&s, name))
             share_out(&s, 0, SPILLOVER_SLOTS);

@@ -97,6 +97,7 @@ static int filter_parse(const struct querylog *q, const char *name, struct query
     *out = (struct querylog_filter){.suffix.len = 1}; /* The root. */
     if (strcmp(name, "*") == 0)
         return 0;
+
     bool is_service = strchr(name, '.') == NULL;
     if (is_service) {
         int rc = service_name_check(name, e);
@@ -107,6 +108,7 @@ static int filter_parse(const struct querylog *q, const char *name, struct query
         label_fold(name, out->service);
         return 0;
     }
+
     int rc = dns_name_parse(name, &out->suffix, e);
     if (rc != 0)
         return rc;
@@ -169,18 +171,22 @@ void querylog_add(struct querylog *q, const struct query_entry *entry)
     q->entries++;
     if (q->n_readers == 0)
         return;
+
     read_name(entry, &name);
     if (is_agents_lookup(q, &name))
         return;
+
     LIST_FOR_EACH (struct query_reader, r, &q->readers, link) {
         if (!matches(q, &r->filter, &name))
             continue;
         r->matched++;
+
         if (r->ring != NULL) {
             if (!query_ring_push(r->ring, entry, entry->message))
                 q->reader_dropped++;
             continue;
         }
+
         ranking_add(&r->rankings[BY_NAME], name.wire, name.len, q->seed);
         ranking_add(&r->rankings[BY_CLIENT], entry->address, entry->address_len, q->seed);
         if ((entry->message[3] & DNS_RCODE_MASK) == DNS_NXDOMAIN)

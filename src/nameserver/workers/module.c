@@ -194,6 +194,7 @@ static int start_workers(struct nameserver *n, struct err *e)
         .wake = main_loop_wake, .wake_arg = n->deps.main_loop, .key = random_u64(), .limited = &n->limited};
     struct worker_options o;
     fill_options(n, &o);
+
     for (unsigned i = 0; i < n->deps.n_workers; i++) {
         deps.reader = answer_db_reader(n->deps.answer_db, i);
         deps.log = n->deps.query_rings[i];
@@ -202,12 +203,14 @@ static int start_workers(struct nameserver *n, struct err *e)
         if (rc != 0)
             return rc;
         n->n_workers++;
+
         forwarding_add_worker(n->deps.forwarding, worker_forward(n->workers[i]));
         assign_sockets(n, i);
         rc = worker_start(n->workers[i], e);
         if (rc != 0)
             return rc;
     }
+
     flusher_set_workers(n->deps.flusher, n->workers, n->n_workers);
     return 0;
 }

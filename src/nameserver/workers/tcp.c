@@ -146,6 +146,7 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
     address_of(peer, &remote);
     struct tcp_client *client = client_find_or_create(t, &remote);
     make_room(t, client);
+
     struct tcp_conn *c = xcalloc(1, sizeof(*c));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     c->tcp = t;
@@ -158,12 +159,14 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
     forwarder_client_init(t->deps.forwarder, &c->forward_client, remote.address, remote.is_v6);
     c->forward_client.port = c->peer.sin6_port; /* IPv4 has it at the same offset. */
     c->active_ms = clock_mono_ms();
+
     client->n++;
     t->n_conns++;
     list_push(&t->conns, &c->link);
     list_push(&client->conns, &c->client_link);
     counter_add(&t->deps.counters->tcp_accepted, 1);
     atomic_store_explicit(&t->deps.counters->tcp_open, t->n_conns, memory_order_relaxed);
+
     if (!ev_is_active(&t->idle_timer))
         arm_idle_timer(t);
     tcp_conn_start(c);

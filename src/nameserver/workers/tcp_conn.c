@@ -93,11 +93,13 @@ static size_t answer_query(struct tcp_conn *c, const uint8_t *query, size_t len,
                                  .is_refused = c->is_refused,
                                  .out_of_zone = c->out_of_zone,
                                  .client = {c->tcp->deps.cookies, remote->address, remote->is_v6 ? 16 : 4}};
+
     memcpy(out + 2, query, len);
     answer_batch(c->tcp->deps.reader, &rq, item, 1);
     if (item->forward_len > 0)
         forwarder_submit_tcp(c->tcp->deps.forwarder, &c->forward_client, item, rq.now_ms);
     query_ring_log(c->tcp->deps.log, &c->peer, true, out + 2, item->len);
+
     wire_put16(out, (uint16_t)item->len);
     if (item->len == 0)
         return 0;
@@ -115,16 +117,19 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
     size_t at = 0; /* Start of the next query in t->in. */
     size_t out_len = 0;
     uint64_t queries = 0;
+
     while (state == CONN_OPEN && len - at >= 2) {
         size_t query_len = wire_get16(&t->in[at]);
         if (len - at - 2 < query_len)
             break;
+
         size_t n = answer_query(c, &t->in[at + 2], query_len, &t->out[out_len], &item);
         if (n == 0 && item.forward_len == 0) {
             counter_add(&t->deps.counters->tcp_malformed, 1);
             send_responses(c, t->out, out_len);
             return CONN_CLOSED;
         }
+
         at += 2 + query_len;
         out_len += n;
         queries++;
@@ -135,11 +140,13 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
     }
     if (state == CONN_OPEN)
         state = send_responses(c, t->out, out_len);
+
     if (queries > 0) {
         counter_add(&t->deps.counters->tcp_queries, queries);
         tcp_conn_touch(c);
         c->is_closing |= t->is_draining;
     }
+
     if (state == CONN_CLOSED)
         return CONN_CLOSED;
     save_bytes(&c->in, &c->in_len, &t->in[at], len - at);

@@ -184,11 +184,13 @@ static void answer_all(struct udp *u, int n)
     struct answer_item items[BATCH];
     uint64_t refused = 0, sent = 0, responses = 0;
     uint64_t waiting = 0; /* Forwarded queries whose response comes later. */
+
     for (int i = 0; i < n; i++) {
         prepare_slot(u, i, &items[i]);
         refused += items[i].is_refused;
     }
     answer_batch(u->o.reader, &rq, items, (size_t)n);
+
     int run = 0; /* First slot of the current run of consecutive responses to send. */
     for (int i = 0; i < n; i++) {
         if (items[i].forward_len > 0) {
@@ -204,8 +206,10 @@ static void answer_all(struct udp *u, int n)
         run = i + 1;
     }
     sent += send_run(u, run, n);
+
     for (int i = 0; u->o.log->wall_us != 0 && i < n; i++) /* The time is 0 while logging is off. */
         query_ring_log(u->o.log, &u->peers[i], false, u->slots[i], items[i].len);
+
     struct io_counters *c = u->o.counters;
     counter_add(&c->udp_received, (uint64_t)n);
     counter_add(&c->udp_answered, sent);

@@ -136,6 +136,7 @@ static void on_message(struct ev_loop *loop, struct ev_async *async, int events)
         w->has_next = false;
     }
     pthread_mutex_unlock(&w->mutex);
+
     if (has_next) {
         tcp_configure(w->tcp, &w->o.tcp);
         apply_options(w);
@@ -209,6 +210,7 @@ int worker_new(const struct worker_deps *deps, const struct worker_options *o, s
     struct ev_loop *loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);
     if (loop == NULL)
         return ERR_IO;
+
     struct worker *w = xaligned_alloc(_Alignof(struct worker), sizeof(*w));
     memset(w, 0, sizeof(*w));
     w->reader = deps->reader;
@@ -218,6 +220,7 @@ int worker_new(const struct worker_deps *deps, const struct worker_options *o, s
     w->wake = deps->wake;
     w->wake_arg = deps->wake_arg;
     pthread_mutex_init(&w->mutex, NULL);
+
     w->loop = loop;
     ev_set_userdata(w->loop, w);
     ev_set_loop_release_cb(w->loop, on_release, on_acquire);
@@ -229,6 +232,7 @@ int worker_new(const struct worker_deps *deps, const struct worker_options *o, s
     ev_timer_init(&w->flush_step, on_flush_step, 0, 0);
     ev_prepare_init(&w->prepare, on_prepare);
     w->prepare.data = w;
+
     make_components(w, deps);
     *out = w;
     return 0;
@@ -240,6 +244,7 @@ void worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wil
      * Kernels without support for this distribute datagrams by source address as usual. */
     if (w->cpu != WORKER_ANY_CPU)
         (void)setsockopt(pair->udp, SOL_SOCKET, SO_INCOMING_CPU, &w->cpu, sizeof(w->cpu));
+
     struct udp_options o = {
         .fd = pair->udp,
         .is_wildcard = is_wildcard,
@@ -255,6 +260,7 @@ void worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wil
     };
     w->udp = xreallocarray(w->udp, w->n_udp + 1, sizeof(struct udp *));
     w->udp[w->n_udp++] = udp_new(w->loop, &o);
+
     tcp_listen(w->tcp, pair->tcp);
 }
 
@@ -328,6 +334,7 @@ void worker_free(struct worker *w)
 {
     if (w == NULL)
         return;
+
     if (w->is_running) {
         pthread_mutex_lock(&w->mutex);
         w->is_stopping = true;
@@ -335,12 +342,14 @@ void worker_free(struct worker *w)
         ev_async_send(w->loop, &w->message);
         pthread_join(w->thread, NULL);
     }
+
     for (size_t i = 0; i < w->n_udp; i++)
         udp_free(w->udp[i]);
     free(w->udp);
     tcp_free(w->tcp);
     forwarder_free(w->forwarder);
     rrl_free(w->rrl);
+
     ev_async_stop(w->loop, &w->message);
     ev_timer_stop(w->loop, &w->sweep);
     ev_timer_stop(w->loop, &w->flush_step);

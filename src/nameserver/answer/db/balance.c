@@ -144,6 +144,7 @@ void balance_set_init(struct balance_set *set, struct balance_input *inputs)
             in->group |= (uint64_t)in->weight << 8;
     }
     sort_inputs(inputs, set->n);
+
     set->min_weight = UINT32_MAX;
     set->common_bits = INT8_MAX;
     for (uint32_t i = 0; i < set->n; i++) {
@@ -275,6 +276,7 @@ static inline uint32_t select_filtered(const struct balance_query *q, struct loc
     uint32_t i = q->first;
     uint32_t run_end = i + 1;
     uint32_t n_left = q->max - 1;
+
     while (n_left > 0) {
         int shared_bits = members[i].next_bits;
         if (shared_bits > bits)
@@ -283,12 +285,14 @@ static inline uint32_t select_filtered(const struct balance_query *q, struct loc
             i = class_start(q->set, i, bits); /* Wrap around at the end of the class. */
         if (i == q->first)
             break;
+
         if (is_routed && shared_bits <= m.bits) /* Otherwise the proximity is that of the previous member. */
             m = match_member(q, at, i);
         if (members[i].weight <= q->level)
             continue;
         if (is_routed && m.bits >= m.subnet_bits) /* The member is in the client's subnet. */
             continue;
+
         if (i != run_end) {
             run++;
             *run = (struct balance_run){(uint16_t)i, 0};

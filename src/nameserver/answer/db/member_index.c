@@ -254,6 +254,7 @@ void member_index_add(struct member_index *a, uint32_t hash, const struct member
     _Atomic(struct index_block *) *shard = &a->shards[hash >> KEY_BITS];
     struct index_block *b = atomic_load_explicit(shard, memory_order_relaxed);
     uint64_t added = word_of(key_in_shard(hash), m, 0);
+
     _Atomic uint64_t *matches[MEMBER_INDEX_INLINE_MAX];
     size_t n = 0;
     struct index_cursor probe = probe_begin(b, key_in_shard(hash));
@@ -264,11 +265,13 @@ void member_index_add(struct member_index *a, uint32_t hash, const struct member
         }
         matches[n++] = word;
     }
+
     if (n == MEMBER_INDEX_INLINE_MAX) {
         overflow_create(b, matches);
         overflow_add(matches[0], m, batch);
         return;
     }
+
     b = block_reserve(b, batch);
     atomic_store_explicit(shard, b, memory_order_release);
     block_insert(b, added);

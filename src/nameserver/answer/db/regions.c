@@ -201,11 +201,13 @@ struct regions *regions_new(const struct regions_options *o)
         n += o->regions[i].n_subnets;
     size_t n_ranges = 2 * n + 4; /* A start and an end for each subnet, and the first range of each of the four maps. */
     size_t size = sizeof(struct regions) + n_ranges * sizeof(struct region_range);
+
     struct regions *r = xcalloc(1, size);
     struct subnets s = {.items = xmalloc(n * sizeof(*s.items))};
     r->refs = 1;
     r->size = size;
     number_regions(o, r);
+
     uint32_t at = 0;
     for (int is_v6 = 0; is_v6 < 2; is_v6++) {
         gather_clients(r, o, is_v6, &s);
@@ -216,6 +218,7 @@ struct regions *regions_new(const struct regions_options *o)
         at += r->resolvers[is_v6].n;
     }
     free(s.items);
+
     fill_v4_table(r);
     return r;
 }

@@ -65,6 +65,7 @@ static bool plan_init(struct spillover_plan *p, const struct spillover_region *r
 {
     memset(p, 0, offsetof(struct spillover_plan, flow) + n * n * sizeof(p->flow[0]));
     p->n = n;
+
     int shift = scale_shift(regions, n);
     uint64_t all_expected = 0;
     uint64_t all_healthy = 0;
@@ -80,6 +81,7 @@ static bool plan_init(struct spillover_plan *p, const struct spillover_region *r
     }
     if (all_healthy == 0)
         return false;
+
     for (size_t i = 0; i < n; i++) {
         uint64_t even_load = all_expected * p->healthy[i] / all_healthy;
         uint64_t rounding = (n - 1) * largest * p->healthy[i] / all_healthy;
@@ -129,6 +131,7 @@ static void water_fill(const struct spillover_plan *p, uint64_t rest, uint64_t t
             load += p->load[i];
             healthy += p->healthy[i];
         }
+
         for (size_t i = 0; i < p->n; i++) {
             bool is_above_level = p->load[i] * healthy > load * p->healthy[i];
             if (!is_excluded[i] && is_above_level) {
@@ -137,6 +140,7 @@ static void water_fill(const struct spillover_plan *p, uint64_t rest, uint64_t t
             }
         }
     }
+
     for (size_t i = 0; i < p->n; i++) {
         takes[i] = 0;
         if (!is_excluded[i])
@@ -174,19 +178,23 @@ static size_t next_slot(const struct spillover_plan *p, size_t from, const uint8
     int64_t max_deficit = 0;
     size_t best = p->n; /* None yet. */
     size_t lightest = p->n;
+
     for (size_t to = 0; to < p->n; to++) {
         if (p->healthy[to] == 0)
             continue;
+
         uint64_t new_load = load[to] + slot_load;
         int64_t deficit = (int64_t)((uint64_t)flow[to] * SPILLOVER_SLOTS) - (int64_t)(row[to] * slot_load);
         if (deficit > max_deficit && new_load <= p->limit[to]) {
             max_deficit = deficit;
             best = to;
         }
+
         /* This compares the loads per healthy weight, without dividing. */
         if (lightest == p->n || new_load * p->healthy[lightest] < (load[lightest] + slot_load) * p->healthy[to])
             lightest = to;
     }
+
     if (best == p->n)
         return lightest;
     return best;
@@ -252,11 +260,13 @@ void spillover_plan(const struct spillover_region *regions, size_t n, unsigned t
     size_t n_ranks = 0;
     must(n <= SPILLOVER_REGIONS_MAX && threshold >= 1 && threshold <= 100);
     memset(shares, 0, n * n);
+
     if (!plan_init(&p, regions, n, threshold)) {
         for (size_t i = 0; i < n; i++)
             shares[i * n + i] = SPILLOVER_SLOTS;
         return;
     }
+
     for (size_t i = 0; i < n; i++) {
         add_flow(&p, i, i, MIN(p.expected[i], p.capacity[i]));
         n_ranks = MAX(n_ranks, regions[i].n_fallback);
@@ -264,6 +274,7 @@ void spillover_plan(const struct spillover_region *regions, size_t n, unsigned t
     for (size_t rank = 0; rank < n_ranks; rank++)
         fill_fallback(&p, regions, rank);
     fill_all(&p);
+
     assign_slots(&p, shares);
     for (size_t i = 0; i < n; i++)
         if (p.expected[i] == 0)

@@ -141,6 +141,7 @@ static struct template_offsets plan_offsets(const struct template_plan *p)
             n_bytes += 2 * (g->ring_len + g->extra_len); /* Stored twice, so that any rotation is one copy. */
         }
     }
+
     struct template_offsets at;
     at.groups = sizeof(struct response_template) + p->n_sets * sizeof(struct template_set);
     at.words = at.groups + p->n_groups * sizeof(struct template_group);
@@ -192,14 +193,17 @@ static void fill_ring(struct template_group *g, const struct template_plan *p, c
         at = reserve_offsets(layout, plan->n);
         g->at = offset_in(layout, at);
     }
+
     const uint8_t *ring = layout->bytes;
     g->ring = offset_in(layout, ring);
     uint8_t *to = layout->bytes;
+
     uint8_t head[RR_LEN_AT];
     wire_put16(head, TEMPLATE_OWNER);
     wire_put16(head + RR_TYPE_AT, set->source->type);
     wire_put16(head + RR_CLASS_AT, DNS_IN);
     wire_put32(head + RR_TTL_AT, set->source->ttl_s);
+
     const struct template_rr *rrs = &p->source->rrs[plan->first];
     const uint8_t *bytes = p->source->bytes.data;
     for (size_t i = 0, n = plan->n; i < n; i++) {
@@ -207,6 +211,7 @@ static void fill_ring(struct template_group *g, const struct template_plan *p, c
             at[i] = (uint32_t)(to - ring);
         to = put_rr(to, head, &rrs[i], bytes + rrs[i].rdata);
     }
+
     layout->bytes = to;
     double_ring(layout, ring, at, plan->n);
 }
@@ -217,6 +222,7 @@ static void fill_extra(struct template_group *g, const struct template_plan *p, 
 {
     if (plan->extra_len == 0)
         return;
+
     uint32_t *at = NULL;
     if (plan->has_extra_at) {
         at = reserve_offsets(layout, plan->n);
@@ -224,6 +230,7 @@ static void fill_extra(struct template_group *g, const struct template_plan *p, 
     } else {
         g->extra_len = p->source->rrs[plan->first].extra_len;
     }
+
     const uint8_t *extra = layout->bytes;
     g->extra = offset_in(layout, extra);
     for (size_t i = 0; i < plan->n; i++) {
@@ -234,6 +241,7 @@ static void fill_extra(struct template_group *g, const struct template_plan *p, 
             memcpy(layout->bytes, p->source->bytes.data + rr->extra, rr->extra_len);
         layout->bytes += rr->extra_len;
     }
+
     double_ring(layout, extra, at, plan->n);
 }
 
@@ -302,6 +310,7 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
         .ttl_s = source->ttl_s,
         .groups = offset_in(layout, layout->groups),
     };
+
     const struct template_group *first = layout->groups;
     for (size_t i = 0; i < plan->n_groups; i++) {
         const struct group_plan *g = &p->groups[plan->first_group + i];
@@ -309,12 +318,14 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
         set->n += layout->groups->n;
         layout->groups++;
     }
+
     set->n_answers = set->n;
     if (source->max_answers != 0)
         set->n_answers = MIN(source->max_answers, set->n);
     set->shape = shape_of(set, first);
     uint32_t period = first->n_slots > 0 ? first->n_slots : first->n;
     set->wrap = UINT32_MAX - UINT32_MAX % period;
+
     if (source->balance_len > 0) {
         set->step = (uint32_t)wrr_step(period);
         set->shape = TEMPLATE_BALANCED;
@@ -331,6 +342,7 @@ static void *template_fill(const struct template_plan *p, size_t offset, size_t 
     /* A static RRset fits in a DNS message. A registered name has one, of at most WRR_MEMBERS records of some 3 kB. */
     must(at.end <= UINT32_MAX);
     *size = offset + at.end;
+
     uint8_t *block = xmalloc(*size);
     uint8_t *base = block + offset;
     struct response_template *t = (void *)base;
@@ -341,6 +353,7 @@ static void *template_fill(const struct template_plan *p, size_t offset, size_t 
         .halves = (void *)(base + at.halves),
         .bytes = base + at.bytes,
     };
+
     t->n_sets = (uint16_t)p->n_sets;
     t->expiry_ms = p->source->expiry_ms;
     t->has_records = p->n_sets > 0 || p->source->has_records;
@@ -351,6 +364,7 @@ static void *template_fill(const struct template_plan *p, size_t offset, size_t 
     memcpy(layout.bytes, p->source->ede, t->ede_len);
     layout.bytes += t->ede_len;
     t->is_failing_over = p->source->is_failing_over;
+
     for (size_t i = 0; i < p->n_sets; i++)
         fill_set(&t->sets[i], p, &p->sets[i], &layout);
     must(layout.bytes == base + at.end);

@@ -112,6 +112,7 @@ void forwarding_collect(const void *self, struct metric_sink *sink)
     char addresses[FORWARD_SERVERS_MAX][LISTEN_TEXT_MAX];
     for (unsigned i = 0; i < f->n_workers; i++)
         counters_accumulate(&v.sum, forward_counters(f->workers[i]), sizeof(v.sum));
+
     for (uint32_t rest = active_servers(f); rest != 0; rest &= rest - 1) {
         size_t i = (size_t)__builtin_ctz(rest);
         struct forward_health h = health(f, i);
@@ -119,15 +120,18 @@ void forwarding_collect(const void *self, struct metric_sink *sink)
         v.upstreams[v.n_upstreams++] =
             (struct upstream_values){.address = addresses[i], .state = state_of(&h), .health = h};
     }
+
     const struct config_forward *c = forward_config(f->config);
     struct buf files = {0};
     for (size_t i = 0; i < c->n_upstreams; i++)
         if (c->upstreams[i].file[0] != '\0')
             buf_printf(&files, "%s%s", files.len > 0 ? "," : "", c->upstreams[i].file);
     v.files = buf_cstr(&files);
+
     struct buf fallback = {0};
     print_fallback(f, &fallback);
     v.fallback = buf_cstr(&fallback);
+
     metrics_emit(sink, &forward_metrics, &v);
     buf_fini(&fallback);
     buf_fini(&files);
@@ -215,6 +219,7 @@ static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
     if (uses_fallback(f))
         upstream_sources_report_loop(&f->sources);
     log_loop_changes(f);
+
     uint32_t servers = default_servers(f);
     bool are_all_failing = servers != 0;
     bool is_any_healthy = false;
@@ -223,10 +228,12 @@ static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
         are_all_failing &= verdict == UPSTREAM_FAILING;
         is_any_healthy |= verdict == UPSTREAM_HEALTHY;
     }
+
     if (f->is_failing && is_any_healthy) {
         log_event(LOG_LEVEL_INFO, "upstreams_recovered", NULL);
         f->is_failing = false;
     }
+
     if (are_all_failing)
         f->failed_polls++;
     else

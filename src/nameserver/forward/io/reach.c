@@ -37,9 +37,11 @@ enum defaults_reach upstream_reach(const struct hostnet *h, const struct forward
         else
             reach = REACH_CONNECTED;
     }
+
     /* A tunnel may carry all traffic, but a global address remains reachable without it. */
     if (reach != REACH_ROUTED || !hostnet_ip_is_private(&ip))
         return reach;
+
     struct ip_endpoint from;
     if (!socket_address_source(socket_address_of(server->is_v6, server->address, server->port), &from))
         return REACH_ROUTED;

@@ -426,17 +426,21 @@ struct forwarder *forwarder_new(struct ev_loop *loop, struct answer_reader *read
                                                 .locate = on_locate,
                                                 .nsid = on_nsid,
                                                 .random = on_random};
+
     f->loop = loop;
     f->reader = reader;
     f->log = log;
     f->key = key;
+
     f->armed_ms = UINT64_MAX;
     ev_timer_init(&f->timer, on_timer, 0, 0);
     ev_set_priority(&f->timer, EV_MINPRI);
+
     for (size_t i = 0; i < FORWARD_SOCKETS_MAX; i++) {
         f->sockets[i].forwarder = f;
         f->sockets[i].io.fd = -1;
     }
+
     f->waiters = xcalloc(outstanding, sizeof(*f->waiters));
     f->state = forward_new(&callbacks, outstanding, clock_mono_ms());
     return f;

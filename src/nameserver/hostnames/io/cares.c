@@ -179,11 +179,13 @@ static int open_channel(struct channel *c, const struct forward_route *route)
         o.flags = ARES_FLAG_NORECURSE;
         mask |= ARES_OPT_FLAGS;
     }
+
     int status = ares_init_options(&c->ares, &o, mask);
     if (status != ARES_SUCCESS) {
         c->ares = NULL;
         return status;
     }
+
     status = set_servers(&c->resolver->table, route->servers, c->ares);
     if (status != ARES_SUCCESS) {
         ares_destroy(c->ares);
@@ -367,10 +369,12 @@ static void start_lookup(struct resolver *r, struct host *host)
     lookup->answer.ttl_s = UINT32_MAX;
     lookup->v4.lookup = lookup->v6.lookup = lookup;
     list_push(&r->lookups, &lookup->link);
+
     char name[DNS_NAME_TEXT_MAX];
     const struct forward_route *route = find_route(r, host_cache_name(host), name);
     lookup->route = route;
     lookup->is_for_cluster = route != NULL && route->is_cluster;
+
     ares_channel ares = NULL;
     int status = channel_get(r, route, &ares);
     if (status != ARES_SUCCESS) {

@@ -60,6 +60,7 @@ static int load_domain(const struct config *c, size_t i, struct zones *n, struct
 {
     struct dns_name apex = c->dns.domains[i];
     dns_name_fold_exact(&apex);
+
     if (c->dns.zone_files[i] != NULL) {
         int rc = zone_load(c->dns.zone_files[i], &apex, c->dns.policy.ttl_s, &n->zones[i], e);
         if (rc != 0)
@@ -72,9 +73,11 @@ static int load_domain(const struct config *c, size_t i, struct zones *n, struct
                       n->zones[i]->first_skipped.text, NULL);
         reserve_zone(n, n->zones[i]);
     }
+
     if (needs_default_ns(n->zones[i], &apex))
         reserve(n, "ns");
     reserve_suffix(n, &apex);
+
     n->domains[i] = (struct publish_domain){.apex = apex, .zone = n->zones[i]};
     n->n_domains++;
     return 0;
