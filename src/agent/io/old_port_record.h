@@ -1,5 +1,5 @@
 /* The form in which release 2.1 remembers a port: a file for each instance, with a hash of its definition and the
- * listener's protocol. The agent reads and writes it, so that neither an upgrade nor the way back revives a dead daemon.
+ * listener's protocol. The agent keeps it current, so that no upgrade or downgrade revives a dead daemon.
  *
  * `key` is the instance's manifest_key. Nothing happens if p->state_path is NULL. */
 #ifndef AGENT_IO_OLD_PORT_RECORD_H

@@ -34,8 +34,8 @@
 #define CHECK_DEFAULT_TIMEOUT_MS   10000
 #define CHECK_SHORT_TIMEOUT_MS     2000 /* For a probe of an adaptive check whose failure can only move traffic. */
 
-/* The check that is added to an instance that has none (control/health/io/port_check.h). It yields to the service's default
- * check. The second form is served without waiting for a report. */
+/* The check that is added to an instance that has none (control/health/io/port_check.h). It yields to the service's
+ * default check. The second form is served without waiting for a report. */
 #define CHECK_OF_PORT      "agent:port"
 #define CHECK_OF_OPEN_PORT CHECK_OF_PORT " initial=passing"
 bool check_is_of_port(const char *text);

@@ -50,8 +50,8 @@ int port_check_verify_option(const char *value, struct err *e) MUST_CHECK;
 /* Prepares the check of an instance's address and port. `option` is the value of PORT_CHECK_KEY, or NULL. Returns false
  * if there is nothing to check: the option is "no", the port is 0, or the address is a host name. */
 bool port_check_init(struct port_check *p, const char *address, uint16_t port, bool is_udp, const char *option);
-/* Does the same for a new definition, which must also have no check. `p` is zeroed, or that of the previous definition,
- * and then continues if the address and the port are the same. A port that `state_path` remembers has had a listener. */
+/* Does the same for a new definition, which must also have no check. `p` is zeroed, or that of the previous one, which
+ * continues if the address and the port are the same. A port that `state_path` remembers has had a listener. */
 bool port_check_define(struct port_check *p, const struct instance_spec *d, const char *state_path);
 /* Sets p->listener, and remembers it. Logs a failure. */
 void port_check_learn(struct port_check *p, enum port_listener listener);

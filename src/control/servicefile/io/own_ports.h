@@ -1,10 +1,10 @@
-/* Gives the port check (control/health/io/port_check.h) to the instances of service files that run on the server's host.
+/* Gives the port check (control/health/io/port_check.h) to the instances of service files on the server's host.
  * It stands between the files and the registry, where it adds the check to their definitions, and reports the results
  * as an agent would. A thread probes the ports, because that can block.
  *
  *     static_set_step ──► own_ports_add, own_ports_remove ──► own_ports.registry_sink
  *
- * Use it only on the control thread. Until own_ports_collect has returned true, call nothing else but own_ports_fini. */
+ * Use it only on the control thread. Add, adopt and remove only after own_ports_collect has returned true. */
 #ifndef CONTROL_SERVICEFILE_IO_OWN_PORTS_H
 #define CONTROL_SERVICEFILE_IO_OWN_PORTS_H
 
