@@ -18,6 +18,7 @@ its own directory, tests/lib/python and tests/lib/fakes, but never from another 
 modules by file name, so file names must be unique across the directories."""
 
 import contextlib
+import itertools
 import os
 import pathlib
 import re
@@ -127,11 +128,21 @@ def is_selected(config, item):
     return all(name in config.option.markexpr for name in OPT_IN_MARKERS if item.get_closest_marker(name))
 
 
+def sample(items):
+    """With ROLLCALL_TESTS_ONE_IN=N, returns one in N tests of each file, and at least one. The seed chooses them."""
+    one_in = int(os.environ.get("ROLLCALL_TESTS_ONE_IN", 1))
+    chosen = []
+    for _, group in itertools.groupby(items, key=lambda item: item.path):
+        tests = list(group)
+        chosen += tests[int(os.environ["ROLLCALL_SEED"]) % min(one_in, len(tests))::one_in]
+    return chosen
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
     """Deselects tests that do not apply. In a parallel run, starts the longest tests first and keeps tests that share
     a fixture on one worker."""
-    selected = {item for item in items if is_selected(config, item)}
+    selected = set(sample([item for item in items if is_selected(config, item)]))
     config.hook.pytest_deselected(items=[item for item in items if item not in selected])
     items[:] = [item for item in items if item in selected]
     if "PYTEST_XDIST_WORKER" not in os.environ:

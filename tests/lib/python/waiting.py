@@ -15,14 +15,18 @@ def wait_until(condition, deadline=TIMEOUT_S, what=None):
     Exceptions propagate, so that a broken condition is not mistaken for a slow server."""
     end, pause = time.monotonic() + deadline, 0.01
     while True:
+        begin = time.monotonic()
         value = condition()
         if value:
             return value
         if time.monotonic() > end:
             name = what or getattr(condition, "__doc__", None) or getattr(condition, "__name__", "the condition")
             raise AssertionError(f"timed out after {deadline} s waiting for: {name} (last value {value!r})")
+
+        # Long waits would otherwise use much CPU time, above all if the condition starts a program.
+        longest = min(max(0.05, 20 * (time.monotonic() - begin)), 0.25)
         time.sleep(pause)
-        pause = min(pause * 1.1, 0.05)  # Long waits would otherwise use much CPU time.
+        pause = min(pause * 1.1, longest)
 
 
 class FailedAttempt(Warning):

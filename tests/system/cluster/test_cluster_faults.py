@@ -3,6 +3,7 @@
 See tests/lib/python/cluster_faults.py and cluster_failures.py. Schedules run concurrently because they mostly wait.
 ROLLCALL_SEED reproduces a schedule, and ROLLCALL_SCHEDULES sets the number of schedules."""
 
+import itertools
 import json
 import os
 import random
@@ -13,9 +14,9 @@ import cluster_failures
 import cluster_faults
 import cluster_judge
 import hosts
-from cluster_faults import skip_reason
+from cluster_faults import FAULTS, skip_reason
 
-SCHEDULES = int(os.environ.get("ROLLCALL_SCHEDULES", "6"))
+SCHEDULES = int(os.environ.get("ROLLCALL_SCHEDULES", "3"))
 SEED = int(os.environ.get("ROLLCALL_SEED", random.SystemRandom().randrange(1 << 32)))
 FAULTS_S = 10
 CONCURRENCY = 2
@@ -24,21 +25,31 @@ FAILURE_KINDS = (("backends", "peers", "wan"), ("outage", "no etcd"),
                  ("node", "host", "isolated", "pair", "member", "restore"))
 
 
+def first_seed():
+    """Returns the first seed from SEED on at which the schedules have each kind of fault, if there are several."""
+    def kinds(seed):
+        plan = cluster_faults.make_plan(random.Random(seed), FAULTS_S, cluster_faults.NODES, list(FAULTS))
+        return {name for _, _, name, _ in plan}
+
+    return next(seed for seed in itertools.count(SEED)
+                if SCHEDULES == 1 or set(FAULTS) == set().union(*map(kinds, range(seed, seed + SCHEDULES))))
+
+
 @pytest.fixture(scope="module")
 def runs():
     reason = skip_reason()
     if reason is not None:
         pytest.skip(reason)
     with cluster_faults.run_pool(CONCURRENCY) as pool:
-        yield [pool.submit(cluster_faults.run, SEED + n, FAULTS_S, timeout=TIMEOUT_S) for n in range(SCHEDULES)]
+        yield [pool.submit(cluster_faults.run, first_seed() + n, FAULTS_S, timeout=TIMEOUT_S) for n in range(SCHEDULES)]
 
 
 @pytest.mark.seconds(CONCURRENCY * TIMEOUT_S)
 @pytest.mark.parametrize("number", range(SCHEDULES))
 def test_fault_schedule_violates_no_invariant(runs, number):
     seen = runs[number].result()
-    assert not seen["violations"], f"ROLLCALL_SEED={SEED + number}\n" + "\n".join(seen["violations"]) + "\n" \
-        + json.dumps(seen)
+    assert not seen["violations"], "\n".join(
+        [f"ROLLCALL_SCHEDULES=1 ROLLCALL_SEED={seen['seed']}", *seen["violations"], json.dumps(seen)])
 
 
 def judged_run(kinds):
