@@ -74,6 +74,7 @@ static void take_manifest(struct uplink *u)
     u->taken.facts_version = u->inbox.facts_version;
     u->taken.shares_files = u->inbox.shares_files;
     u->taken.has_invalid_file = u->inbox.has_invalid_file;
+    u->taken.lookup = u->inbox.lookup;
     pthread_mutex_unlock(&u->lock);
     if (m == NULL)
         return;
