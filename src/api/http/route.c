@@ -321,12 +321,14 @@ bool http_call_begin(struct http_call *call, struct http_server *server, struct 
         http_fail(call, 400, "the path has a %% that is not followed by two hexadecimal digits, or %%00");
         return false;
     }
+
     if (request->token == NULL)
         request->token = http_param(call, "token");
     bool is_allowed = http_call_authorize(call);
     access_note_request(&call->access, call->server->time->mono_ms);
     if (!is_allowed)
         return false;
+
     if (http_origin_reject(call))
         return false;
     if (call->is_consul) {
@@ -365,17 +367,20 @@ enum http_outcome http_call_run(struct http_call *call, const struct effect *res
         call->is_synced = true;
         result = NULL;
     }
+
     if (lacks_registry(call))
         return refuse_while_joining(call);
     if (must_sync(call)) {
         call->event = (struct event){.type = EVENT_SYNC};
         return HTTP_EVENT;
     }
+
     call->result = result;
     if (result != NULL)
         call->step++;
     call->is_timed_out = is_timed_out;
     enum http_outcome outcome = call->route->run(call);
+
     /* An override is decided on the registry's contents, so this node must first see the writes of all nodes. */
     if (outcome == HTTP_EVENT && call->event.type == EVENT_OVERRIDE && !call->is_synced)
         call->event = (struct event){.type = EVENT_SYNC}; /* The handler then repeats this step. */

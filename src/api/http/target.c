@@ -88,12 +88,14 @@ static bool match_pattern(char *path, const char *pattern, char *args[HTTP_ARGS_
             path++;
             continue;
         }
+
         pattern += strcspn(pattern, "/");
         arg = http_pattern_arg(pattern);
         bool takes_rest = *pattern == '\0'; /* A final placeholder also matches slashes. */
         size_t len = takes_rest ? strlen(path) : strcspn(path, "/");
         if (len == 0)
             return false;
+
         if (args != NULL)
             args[n++] = path;
         path += len;

@@ -65,6 +65,7 @@ static bool write_entry(struct http_call *call, struct json *j, struct instance 
 {
     char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
     struct http_mark mark = http_filter_mark(j);
+
     json_open(j, NULL, '{');
     consul_write_node_members(j, call->server, i, NULL);
     consul_write_node_meta(j, "NodeMeta", i);
@@ -83,6 +84,7 @@ static bool write_entry(struct http_call *call, struct json *j, struct instance 
     json_uint(j, "CreateIndex", http_index(call->server, i->revision));
     json_uint(j, "ModifyIndex", http_index(call->server, i->revision));
     json_close(j, '}');
+
     return consul_keep_if_matching(call, j, &mark);
 }
 

@@ -68,6 +68,7 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
 {
     char id[HTTP_ID_MAX];
     http_service_id(i, id);
+
     if (i->drains != 0 || i->verdict.state == STATE_MAINTENANCE) {
         snprintf(out->id, sizeof(out->id), "_service_maintenance:%.512s", id);
         snprintf(out->name, sizeof(out->name), "Service Maintenance Mode");
@@ -81,6 +82,7 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
     }
     if (i->is_host_drained)
         out->notes = instance_drain_reason(i);
+
     out->is_remote = false;
     out->status = CHECK_CRITICAL;
     bool is_doubted = instance_is_healthy(i) && instance_grade(i) == GRADE_DOUBTFUL;

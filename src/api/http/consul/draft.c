@@ -282,6 +282,7 @@ static const char *choose_instance_id(const struct consul_draft *d, const struct
         *meta_id = spec_meta(d->old->spec, META_ID);
         return d->old->spec->id;
     }
+
     if (d->has_id_conflict) {
         /* An instance keeps its ID when another host takes it over, so the host alone does not identify it. */
         char unique[2 * HTTP_ID_MAX];
@@ -290,6 +291,7 @@ static const char *choose_instance_id(const struct consul_draft *d, const struct
         *meta_id = d->service_id;
         return instance_id_derive(unique, buffer);
     }
+
     const char *id = http_instance_id(d->service, d->service_id, d->node, buffer, meta_id);
     /* Removing a node must distinguish its Consul registrations from native ones, and hosts may share any ID. */
     if (server->nodes != NULL || server->has_agent_per_host)
@@ -324,6 +326,7 @@ int consul_draft_build(struct consul_draft *d, const struct http_call *call, str
     int rc = add_consul_meta(d, meta_id);
     if (rc != 0)
         return rc;
+
     struct spec_input in;
     definition_input(&d->decoder, &d->definition, &in);
     if (d->old != NULL) {
@@ -331,6 +334,7 @@ int consul_draft_build(struct consul_draft *d, const struct http_call *call, str
         if (rc != 0)
             return rc;
     }
+
     in.id = id;
     in.author = access_author(&call->access, in.author, author_buffer);
     if (!d->is_copy) /* A client that only adds or removes a check does not vouch for the address. */

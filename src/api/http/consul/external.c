@@ -50,6 +50,7 @@ static int read_fields(struct consul_draft *d, json_t *json, struct catalog_fiel
         DEFINITION_SCOPE("partition"),
     };
     static const struct field_table table = {"a catalog request", rows, ARRAY_LEN(rows)};
+
     const struct json_pos p = {.value = json};
     *out = (struct catalog_fields){.status.text = "critical"};
     d->decoder.skips_unknown = skip_all;
@@ -219,12 +220,14 @@ static int add_check(const struct http_call *call, const char *node, json_t *jso
     int rc = read_fields(d, json, &f);
     if (rc != 0)
         return rc;
+
     enum check_status status = check_status_parse(f.status.text);
     if (f.service_id.text == NULL) {
         if (status == CHECK_PASSING) /* A passing node check affects no instance. */
             return 0;
         return err_set(&d->error, ERR_BADARG, "Missing ServiceID: node-level checks are not supported");
     }
+
     struct definition_check c = {.spec = EXTERNAL_CHECK,
                                  .id = f.check_id.text,
                                  .name = f.name.text,
@@ -234,6 +237,7 @@ static int add_check(const struct http_call *call, const char *node, json_t *jso
         c.id = c.name;
     if (c.id == NULL || status == CHECK_NONE)
         return err_set(&d->error, ERR_BADARG, "A check needs a CheckID and the Status passing, warning or critical");
+
     rc = select_instance(call, node, f.service_id.text, d);
     if (rc != 0)
         return rc;
@@ -249,6 +253,7 @@ static int prepare_registration(struct http_call *call, json_t *body, struct con
     int rc = read_request(call, body, d, &f);
     if (rc != 0)
         return rc;
+
     json_t *checks = consul_member(body, "checks");
     if (checks != NULL && !json_is_array(checks))
         return err_set(&d->error, ERR_BADARG, "Invalid Checks: expected a list");
@@ -257,6 +262,7 @@ static int prepare_registration(struct http_call *call, json_t *body, struct con
         if (rc != 0)
             return rc;
     }
+
     for (size_t k = 0; k < json_array_size(checks); k++) {
         rc = add_check(call, f.node.text, json_array_get(checks, k), d);
         if (rc != 0)
@@ -268,6 +274,7 @@ static int prepare_registration(struct http_call *call, json_t *body, struct con
         if (rc != 0)
             return rc;
     }
+
     if (d->service == NULL)
         return err_set(&d->error, ERR_BADARG, "Must provide a service: nodes without services are not supported");
     return 0;

@@ -189,6 +189,7 @@ static bool read_selector(struct filter_parser *p, struct test *t)
     const struct http_selector *table = p->selectors;
     bool is_in_brackets = false;
     skip_spaces(p);
+
     for (;;) {
         const char *name = read_word(p, " \t\n()=!.[]");
         bool is_map_key = t->n > 0 && t->types[t->n - 1] == SELECT_MAP;
@@ -201,9 +202,11 @@ static bool read_selector(struct filter_parser *p, struct test *t)
             if (!consume(p, "]"))
                 return fail(p, unknown);
         }
+
         t->names[t->n] = name;
         t->types[t->n] = row->type;
         t->n++;
+
         if (*p->at != '.' && *p->at != '[')
             return true;
         is_in_brackets = *p->at == '[';
@@ -225,6 +228,7 @@ static bool read_operator(struct filter_parser *p, struct test *t)
             return fail(p, "expected \"is empty\" or \"is not empty\"");
         return true;
     }
+
     if (consume(p, "contains")) {
         t->op = TEST_CONTAINS;
     } else if (consume(p, "matches")) {
@@ -239,6 +243,7 @@ static bool read_operator(struct filter_parser *p, struct test *t)
     } else {
         return fail(p, no_operator);
     }
+
     t->value = read_value(p);
     return true;
 }
@@ -283,6 +288,7 @@ static bool prepare_test(struct filter_parser *p, struct test *t)
     enum http_selector_type type = t->types[t->n - 1];
     if (!supports_operator(type, t->op))
         return fail(p, "the selector's type does not support this operator");
+
     if (type == SELECT_NUMBER) {
         char *end;
         t->number = strtoll(t->value, &end, 0);
@@ -294,6 +300,7 @@ static bool prepare_test(struct filter_parser *p, struct test *t)
         if (t->number < 0)
             return fail(p, "expected true or false");
     }
+
     if (t->op == TEST_MATCHES) {
         p->n_regexes++;
         if (p->n_regexes > REGEXES_MAX)

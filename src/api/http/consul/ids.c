@@ -634,6 +634,7 @@ const char *http_instance_id(const char *service, const char *service_id, const 
     *meta_id = service_id;
     if (strlen(service_id) >= HTTP_ID_MAX || strlen(service) >= HTTP_ID_MAX)
         return NULL; /* the caller rejects the overlong value */
+
     char folded_service[HTTP_ID_MAX], folded_id[HTTP_ID_MAX];
     if (strcmp(label_fold(service, folded_service), label_fold(service_id, folded_id)) == 0)
         return NULL;
@@ -642,6 +643,7 @@ const char *http_instance_id(const char *service, const char *service_id, const 
         snprintf(qualified, sizeof(qualified), "%s:%.*s", service_id, CONSUL_ID_MAX, node);
         return instance_id_derive(qualified, out);
     }
+
     const char *implicit = implicit_instance_id(service, service_id);
     if (implicit != NULL) {
         *meta_id = NULL;

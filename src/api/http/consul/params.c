@@ -30,6 +30,7 @@ static bool reject_scope(struct http_call *call)
         {"sg", http_param(call, "sg"), "", ""},
         {"segment", http_param(call, "segment"), "", "_all"},
     };
+
     for (size_t i = 0; i < ARRAY_LEN(scopes); i++) {
         const char *value = scopes[i].value;
         if (cstr_is_empty(value))

@@ -150,6 +150,7 @@ static struct regex_part parse_atom(struct regex_parser *p)
         p->is_invalid = true;
     if (p->is_invalid)
         return EMPTY;
+
     if (consume(p, "(")) {
         consume(p, "?:"); /* No group captures. */
         struct regex_part group = parse_choice(p);
@@ -157,6 +158,7 @@ static struct regex_part parse_atom(struct regex_parser *p)
             p->is_invalid = true;
         return group;
     }
+
     uint64_t state = UINT64_C(1) << p->n_states;
     p->n_states++;
     if (consume(p, "^"))
@@ -216,6 +218,7 @@ static bool parse_quantifier(struct regex_parser *p, long *min, long *max)
     } else if (!consume(p, "*")) {
         return false;
     }
+
     consume(p, "?"); /* A lazy quantifier matches the same texts. */
     return true;
 }
@@ -306,16 +309,19 @@ bool regex_search(const struct regex *re, const char *text)
             anchors |= re->at_start;
         if (c == '\0')
             anchors |= re->at_end;
+
         /* An anchor consumes no character, and may be followed by another. */
         uint64_t next = successors(re, states);
         while ((next & anchors & ~states) != 0) {
             states |= next & anchors;
             next = successors(re, states);
         }
+
         if (re->whole.is_optional || (states & re->whole.last) != 0)
             return true;
         if (c == '\0')
             return false;
+
         bool is_continuation = (c & 0xc0) == 0x80; /* This UTF-8 byte belongs to the previous character. */
         if (!is_continuation)
             states = next & re->accepts[c < N_ASCII ? c : 0];

@@ -113,23 +113,27 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
     struct instance_spec *spec;
     if (!http_is_allowed(call, RIGHT_WRITE, d->service))
         return consul_deny(call);
+
     if (call->state == NULL) {
         call->state = xcalloc(1, sizeof(struct consul_registration));
         call->free_state = free;
     }
     struct consul_registration *r = call->state;
     d->has_id_conflict = r->has_id_conflict;
+
     if (consul_draft_build(d, call, &spec) != 0)
         return consul_fail_draft(call, d);
     bool displaces = d->old != NULL && d->node == NULL && !spec_same_endpoint(d->old->spec, spec);
     if (displaces && !call->server->has_agent_per_host)
         consul_report_conflict(call, d->old);
+
     bool is_update = d->old != NULL && d->old == registry_find(registry, d->service, spec->id);
     r->has_old = d->old != NULL && !is_update && registry_file(registry, d->old) == NULL;
     if (r->has_old) {
         CSTR_COPY(r->old_service, d->old->service->name);
         CSTR_COPY(r->old_id, d->old->spec->id);
     }
+
     CSTR_COPY(r->service, d->service);
     call->event = (struct event){.type = EVENT_REGISTER, .service = r->service, .id = spec->id};
     call->event.u.reg.spec = spec;

@@ -90,6 +90,7 @@ enum http_outcome consul_agent_self(struct http_call *call)
     CSTR_COPY(agent.host, consul_agent_address(call));
     const struct node_info *member = consul_cluster_node(s, agent.name);
     char id[CONSUL_NODE_ID_MAX];
+
     struct json j;
     consul_begin(call, 0, &j);
     json_open(&j, NULL, '{');

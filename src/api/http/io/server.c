@@ -78,6 +78,7 @@ static int start_daemon(struct httpd *h, int which)
         flags |= MHD_USE_TLS;
         tls_option = MHD_OPTION_HTTPS_CERT_CALLBACK;
     }
+
     /* clang-format off */
     d->mhd = MHD_start_daemon(flags, 0, NULL, NULL, exchange_request, h,
                               MHD_OPTION_URI_LOG_CALLBACK, exchange_new, h,
@@ -91,6 +92,7 @@ static int start_daemon(struct httpd *h, int which)
     /* clang-format on */
     if (d->mhd == NULL)
         return ERR_NOMEM;
+
     ev_io_init(&d->io, on_ready, MHD_get_daemon_info(d->mhd, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd, EV_READ);
     ev_io_start(h->loop, &d->io);
     return 0;
@@ -253,6 +255,7 @@ int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct er
     h->core = deps->core;
     h->hostnet = deps->hostnet;
     h->operators = deps->daemon.operators;
+
     h->server = (struct http_server){
         .deps = parts,
         .time = deps->time,
@@ -275,16 +278,19 @@ int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct er
         .on_conflict = on_conflict,
         .is_guest_address = is_guest_address,
     };
+
     listeners_init(&h->listeners, h->loop,
                    &(struct listeners_callbacks){.accepted = peer_accepted, .refused = peer_refused, .arg = h});
     list_init(&h->connections);
     list_init(&h->exchanges);
     list_init(&h->deferred);
+
     int rc = start_parts(h, deps->sockets->http_tls.n > 0);
     if (rc != 0) {
         httpd_free(h);
         return err_set(e, rc, "http: %s", err_string(rc));
     }
+
     h->last_id = core_add_reply_handler(deps->core, on_reply, h); /* returns the base for this module's request IDs */
     *out = h;
     return 0;
@@ -294,17 +300,20 @@ void httpd_free(struct httpd *h)
 {
     if (h == NULL)
         return;
+
     listeners_fini(&h->listeners);
     LIST_FOR_EACH (struct exchange, exchange, &h->exchanges, link)
         exchange_drop(exchange); /* MHD cannot stop with suspended connections */
     LIST_FOR_EACH (struct http_connection, p, &h->handshaking, handshaking)
         peer_close(p);
+
     for (int i = 0; i < N_DAEMONS; i++) {
         if (h->daemons[i].mhd != NULL) {
             ev_io_stop(h->loop, &h->daemons[i].io);
             MHD_stop_daemon(h->daemons[i].mhd);
         }
     }
+
     http_ids_free(h->server.ids);
     http_cache_free(h->server.cache);
     http_waiters_fini(&h->waiters);

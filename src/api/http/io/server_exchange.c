@@ -299,16 +299,19 @@ static void read_headers(struct exchange *x, const char *method)
     const char *site = header(x, "Sec-Fetch-Site");
     const char *agent = header(x, "User-Agent");
     struct http_request *r = &x->request;
+
     r->method = method_of(method);
     r->method_name = method;
     r->token = header(x, "X-Consul-Token");
     if (r->token == NULL && bearer != NULL && strncasecmp(bearer, "Bearer ", strlen("Bearer ")) == 0)
         r->token = bearer + strlen("Bearer ");
+
     r->is_cross_site = site != NULL && (strcmp(site, "cross-site") == 0 || strcmp(site, "same-site") == 0);
     r->is_browser = agent != NULL && ascii_has_prefix(agent, "Mozilla/");
     r->is_probe = header(x, CHECK_PROBE_HEADER) != NULL;
     r->origin = header(x, "Origin");
     r->host = peer_is_tls(x->connection) ? NULL : header(x, "Host");
+
     r->client = x->peer->client;
     r->peer = r->client.is_local ? NULL : r->client.address;
     r->forwarded_for = header(x, "X-Forwarded-For");
@@ -317,6 +320,7 @@ static void read_headers(struct exchange *x, const char *method)
     r->accept = header(x, "Accept");
     r->namespace_name = header(x, "X-Consul-Namespace");
     r->partition = header(x, "X-Consul-Partition");
+
     struct header_counts n = {.length = 0};
     (void)MHD_get_connection_values(x->connection, MHD_HEADER_KIND, count_header, &n);
     x->has_duplicate_headers = n.length > 1 || n.host > 1;
@@ -456,16 +460,19 @@ enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection,
     struct httpd *h = httpd;
     if (x->peer->is_closed)
         return MHD_NO;
+
     if (x->request.method_name == NULL) {
         read_headers(x, method);
         if (!skips_body(x))
             return MHD_YES;
     }
+
     if (*len > 0) {
         append_body(x, data, *len);
         *len = 0;
         return MHD_YES;
     }
+
     if (!x->is_received) {
         x->is_received = true;
         h->counts.requests++;
@@ -477,6 +484,7 @@ enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection,
         else
             exchange_defer(x, false);
     }
+
     if (x->is_done)
         return send_response(x);
     suspend_until_done(x);

@@ -79,13 +79,16 @@ static void write_target(struct http_call *call, struct json *j, struct instance
     uint16_t port;
     if (!select_port(call, d, &port))
         return;
+
     spec_address(d, address);
     address[strcspn(address, ",")] = '\0'; /* the first of "v4,v6" */
     snprintf(target, sizeof(target), strchr(address, ':') != NULL ? "[%s]:%u" : "%s:%u", address, port);
+
     json_open(j, NULL, '{');
     json_open(j, "targets", '[');
     json_text(j, NULL, target);
     json_close(j, ']');
+
     json_open(j, "labels", '{');
     json_text(j, "service", i->service->name);
     json_text(j, "__meta_rollcall_id", d->id);

@@ -19,6 +19,7 @@ enum http_outcome api_history(struct http_call *call)
     struct event_cursor events;
     struct json j;
     struct err e;
+
     if (service != NULL) {
         if (stored_service_name_check(service, &e) != 0)
             return http_fail(call, 400, "%s", e.text);
@@ -30,6 +31,7 @@ enum http_outcome api_history(struct http_call *call)
             return http_fail(call, 400, "invalid count: expected a number");
         count = number_at_start(count_text);
     }
+
     api_begin(call, &j);
     struct writer w = writer_json(&j);
     event_cursor_init(&events, service, false);

@@ -43,6 +43,7 @@ static bool parse_request(struct http_call *call, struct query *q)
         http_fail(call, 400, "%s", e.text);
         return false;
     }
+
     q->type_name = !cstr_is_empty(type) ? type : "A";
     q->type = message_type(q->type_name);
     if (q->type == 0) {
@@ -166,6 +167,7 @@ static enum http_outcome respond(struct http_call *call, const struct query *q, 
     char rcode[MESSAGE_RCODE_MAX], name[DNS_NAME_TEXT_MAX];
     struct buf text = {0}, reason = {0};
     struct json j;
+
     api_begin(call, &j);
     int rc = message_text(q->packet, len, &text, &reason, rcode);
     if (rc == 0) {
@@ -175,16 +177,19 @@ static enum http_outcome respond(struct http_call *call, const struct query *q, 
         json_uint(&j, "answers", dns_answer_count(q->packet));
         json_text(&j, "extended_error", buf_cstr(&reason));
         json_text(&j, "text", buf_cstr(&text));
+
         const char *notes[2] = {no_data_note(q->packet, rcode), NULL};
         if (q->is_own_subdomain)
             notes[1] = "The name is in this cluster's own subdomain, so it has the records of this local name.";
         else if (q->flags == 0)
             notes[1] = "DNS queries for this name fail over to other clusters.";
         explain(call, notes, dns_name_text(q->name.wire, name), &j);
+
         bool is_explained = call->response->status == 200;
         if (is_explained && !may_read_names(call, buf_cstr(&text)))
             http_fail(call, 403, "Permission denied");
     }
+
     buf_fini(&text);
     buf_fini(&reason);
     if (rc != 0)
@@ -198,16 +203,19 @@ enum http_outcome api_query(struct http_call *call)
 {
     if (call->server->reader == NULL)
         return http_fail(call, 503, "this server does not serve DNS");
+
     struct query *q = xmalloc(sizeof(*q));
     call->state = q;
     call->free_state = free;
     if (!parse_request(call, q))
         return HTTP_RESPONDED;
+
     struct dns_name local = q->name;
     dns_name_fold_exact(&local);
     q->is_own_subdomain = publish_strip_own_subdomain(call->server->deps->publisher, &local);
     if (q->is_own_subdomain)
         q->name = local;
+
     q->flags = DNS_RD;
     size_t len = run_query(call, q);
     if (len == 0) {

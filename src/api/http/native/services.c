@@ -284,18 +284,21 @@ enum http_outcome api_silence(struct http_call *call)
                                             .client = &call->access};
     struct json j;
     struct err e;
+
     if (has_other_params(call))
         return fail_params(call);
     if (request.duration == NULL)
         return http_fail(call, 400, "missing duration parameter; example: ?duration=2h (0 ends a silence)");
     if (s->notify == NULL)
         return http_fail(call, 503, "alerts are not available");
+
     if (call->step == 0) {
         int rc = notify_request_silence(s->notify, s->deps->registry, &request, s->time, &call->event, &e);
         if (rc != 0)
             return http_fail(call, status_of(rc), "%s", e.text);
         return HTTP_EVENT;
     }
+
     api_begin(call, &j);
     struct writer w = writer_json(&j);
     render_silences(&w, NULL, &context);
@@ -311,15 +314,18 @@ enum http_outcome api_dismiss(struct http_call *call)
     struct err e;
     if (call->step > 0)
         return run_write(call, (struct event){.type = EVENT_DISMISS});
+
     if (has_other_params(call))
         return fail_params(call);
     if (s->notify == NULL)
         return http_fail(call, 503, "alerts are not available");
+
     int rc = notify_request_dismissal(s->notify, s->deps->registry, &request, s->time, &call->event, &e);
     if (rc == 0)
         return HTTP_EVENT;
     if (rc != ERR_NOTFOUND)
         return http_fail(call, status_of(rc), "%s", e.text);
+
     struct json j;
     api_begin(call, &j);
     json_open(&j, NULL, '{');

@@ -287,6 +287,7 @@ static void write_field(struct json *j, const struct field *f, bool is_closed)
     bool is_rejected = f->type == FIELD_REJECTED || f->type == FIELD_TOLERATED;
     if (is_rejected && f->fallback == NULL)
         return;
+
     format_consul_key(f->key, key);
     json_open(j, key, '{');
     if (is_rejected)
