@@ -196,6 +196,10 @@ uint64_t http_latest_index(const struct http_server *s); /* the index of the reg
 
 enum http_outcome { HTTP_RESPONDED, HTTP_EVENT, HTTP_WAIT, HTTP_STREAM };
 
+/* The value of http_call.step until a handler has the result of an event. A handler that must tell several results
+ * apart names the following steps itself. */
+enum { HTTP_STEP_START };
+
 struct http_call {
     struct http_server *server;
     const struct http_request *request;
@@ -210,7 +214,7 @@ struct http_call {
     struct event event;
     char check_number[sizeof("65535")]; /* storage for event.u.report.check */
     struct http_wait wait;              /* the condition to wait for after HTTP_WAIT */
-    unsigned step;                      /* number of event results received so far */
+    unsigned step;                      /* HTTP_STEP_START, plus one for each event result */
     unsigned n_writes;           /* completed runs of consul_run_registration, for a request that needs several */
     const struct effect *result; /* result of the previous event; valid only while the handler runs */
     bool is_consul;              /* the route is in http_consul_routes, so responses get Consul's headers */

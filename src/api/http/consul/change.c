@@ -1,5 +1,5 @@
 /* Consul handlers that update or remove an existing instance, identified by its ServiceID or CheckID. A handler runs
- * first with call->step 0 and submits an event. It runs again with the next step and the event's result. */
+ * first at HTTP_STEP_START and submits an event. It runs again with the next step and the event's result. */
 #include "api/http/consul/consul.h"
 #include "api/http/consul/draft.h"
 #include "api/http/consul/handlers.h"
@@ -36,7 +36,7 @@ static bool works_on_other_host(const struct http_call *call, const struct insta
  * Consul, deregistering an ID that the agent lacks succeeds. */
 enum http_outcome consul_deregister(struct http_call *call)
 {
-    if (call->step > 0)
+    if (call->step != HTTP_STEP_START)
         return respond_with_result(call);
     const struct instance *i = http_ids_service_or_sole(call, call->args[0]);
     if (i == NULL)
@@ -53,11 +53,13 @@ enum http_outcome consul_deregister(struct http_call *call)
     return HTTP_EVENT;
 }
 
-/* Returns HTTP_EVENT to start or end the drain of the agent's host, or responds with 403. Step 0 names the host by its
- * address. A cluster node repeats this by name in step 1, which covers local instances with other addresses. */
+enum { STEP_AFTER_DRAIN_BY_ADDRESS = HTTP_STEP_START + 1 };
+
+/* Returns HTTP_EVENT to start or end the drain of the agent's host, or responds with 403. The first event names the
+ * host by its address. A cluster node then repeats it by name, which covers local instances with other addresses. */
 static enum http_outcome set_node_maintenance(struct http_call *call, bool is_enabled)
 {
-    const char *host = call->step == 0 ? consul_agent_address(call) : consul_agent_name(call);
+    const char *host = call->step == HTTP_STEP_START ? consul_agent_address(call) : consul_agent_name(call);
     call->event = (struct event){.type = EVENT_OVERRIDE,
                                  .id = host,
                                  .u.override = {.reason = http_param(call, "reason"), .is_off = !is_enabled}};
@@ -86,9 +88,9 @@ enum http_outcome consul_maintenance(struct http_call *call)
 {
     const struct http_server *s = call->server;
     bool is_for_node = strchr(call->route->pattern, ':') == NULL;
-    if (call->step > 0) {
+    if (call->step != HTTP_STEP_START) {
         bool drains_by_name = is_for_node && s->nodes != NULL && host_name_is_valid(consul_agent_name(call));
-        bool has_next_step = drains_by_name && call->step == 1;
+        bool has_next_step = drains_by_name && call->step == STEP_AFTER_DRAIN_BY_ADDRESS;
         if (!has_next_step || call->result->u.reply.code != 0)
             return respond_with_result(call);
     }
@@ -125,7 +127,7 @@ static enum http_outcome finish_report(struct http_call *call)
  * result. `note` may be NULL, and must outlive the event. */
 static enum http_outcome report(struct http_call *call, enum check_status status, const char *note)
 {
-    if (call->step > 0)
+    if (call->step != HTTP_STEP_START)
         return finish_report(call);
     uint16_t check;
     const struct instance *i = http_ids_check_or_sole(call, call->args[0], status, &check);
@@ -185,7 +187,7 @@ static enum http_outcome report_from_body(struct http_call *call, json_t *json)
 /* PUT /v1/agent/check/update/ID: sets a TTL check to the Status and Output in the request body. */
 enum http_outcome consul_check_update(struct http_call *call)
 {
-    if (call->step > 0)
+    if (call->step != HTTP_STEP_START)
         return finish_report(call);
     json_t *json = consul_body(call);
     if (json == NULL)

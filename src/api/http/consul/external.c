@@ -339,7 +339,7 @@ enum http_outcome consul_catalog_register(struct http_call *call)
     bool has_succeeded = outcome == HTTP_RESPONDED && call->response->status == 200;
     if (!has_succeeded)
         return outcome;
-    call->step = 0;
+    call->step = HTTP_STEP_START;
     call->n_writes++;
     return consul_run_registration(call, CONSUL_CATALOG, prepare_node_update);
 }
@@ -373,7 +373,7 @@ static const struct instance *find_instance_of_node(const struct http_call *call
     for (const struct instance *i = newest; i != NULL; i = http_ids_node_next(s, i))
         if (http_is_allowed(call, RIGHT_WRITE, i->service->name))
             return i;
-    if (newest != NULL && call->step == 0)
+    if (newest != NULL && call->step == HTTP_STEP_START)
         return newest;
     if (s->nodes == NULL)
         return NULL;
@@ -387,14 +387,14 @@ static const struct instance *find_instance_of_node(const struct http_call *call
  * a null ServiceID selects all instances of the node. */
 static enum http_outcome remove_next(struct http_call *call)
 {
-    if (call->step > 0 && call->result->u.reply.code != 0)
+    if (call->step != HTTP_STEP_START && call->result->u.reply.code != 0)
         return consul_fail_event(call, call->result);
     const char *node = json_string_value(json_array_get(call->state, 0));
     const char *service_id = json_string_value(json_array_get(call->state, 1));
     const struct instance *i = NULL;
     if (service_id == NULL)
         i = find_instance_of_node(call, node);
-    else if (call->step == 0)
+    else if (call->step == HTTP_STEP_START)
         i = http_ids_service(call, node, service_id);
     if (i == NULL)
         return consul_respond_ok(call, true);
@@ -428,7 +428,7 @@ static enum http_outcome begin_removal(struct http_call *call, json_t *body, str
  * check is removed by registering its instance again without it. */
 enum http_outcome consul_catalog_deregister(struct http_call *call)
 {
-    if (call->step > 0) {
+    if (call->step != HTTP_STEP_START) {
         if (call->event.type == EVENT_DEREGISTER)
             return remove_next(call);
         return consul_run_registration(call, CONSUL_CATALOG, prepare_check_removal);

@@ -19,6 +19,8 @@
 
 #define RETRIES_MAX (2 * DEFINITION_CHECKS_MAX) /* each retry means that another request has succeeded */
 
+enum { STEP_AFTER_REGISTER = HTTP_STEP_START + 1, STEP_AFTER_DEREGISTER };
+
 struct consul_registration {
     char service[SERVICE_NAME_MAX + 1];
     char old_service[SERVICE_NAME_MAX + 1], old_id[INSTANCE_ID_MAX + 1]; /* the instance to deregister, if has_old */
@@ -77,9 +79,9 @@ json_t *consul_body(struct http_call *call)
 static enum http_outcome next_step(struct http_call *call, bool is_catalog)
 {
     struct consul_registration *r = call->state;
-    if (call->step == 1 && call->result->u.reply.code != 0)
+    if (call->step == STEP_AFTER_REGISTER && call->result->u.reply.code != 0)
         return consul_fail_event(call, call->result);
-    if (call->step > 1 || !r->has_old)
+    if (call->step == STEP_AFTER_DEREGISTER || !r->has_old)
         return consul_respond_ok(call, is_catalog);
     call->event = (struct event){.type = EVENT_DEREGISTER, .service = r->old_service, .id = r->old_id};
     return HTTP_EVENT;
@@ -144,7 +146,7 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
     return HTTP_EVENT;
 }
 
-/* Returns the request to step 0, up to RETRIES_MAX times, if its registration failed with ERR_NOLEASE (a concurrent
+/* Starts the request again, up to RETRIES_MAX times, if its registration failed with ERR_NOLEASE (a concurrent
  * change) or with ERR_MOVED (another instance uses the instance ID). After ERR_MOVED, the next attempt derives
  * another ID. */
 static void restart_after_conflict(struct http_call *call)
@@ -157,16 +159,16 @@ static void restart_after_conflict(struct http_call *call)
     r->n_retries++;
     if (code == ERR_MOVED)
         r->has_id_conflict = true;
-    call->step = 0;
+    call->step = HTTP_STEP_START;
 }
 
 enum http_outcome consul_run_registration(struct http_call *call, enum consul_write_kind kind,
                                           consul_prepare_fn *prepare)
 {
     bool is_catalog = kind == CONSUL_CATALOG;
-    if (call->step == 1)
+    if (call->step == STEP_AFTER_REGISTER)
         restart_after_conflict(call);
-    if (call->step > 0)
+    if (call->step != HTTP_STEP_START)
         return next_step(call, is_catalog);
 
     json_t *body = NULL;

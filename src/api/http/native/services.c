@@ -166,7 +166,7 @@ static uint16_t status_of(int code)
 static enum http_outcome run_write(struct http_call *call, struct event ev)
 {
     struct json j;
-    if (call->step == 0) {
+    if (call->step == HTTP_STEP_START) {
         if (!http_is_allowed(call, RIGHT_WRITE, ev.service))
             return http_fail(call, 403, "Permission denied");
         call->event = ev;
@@ -292,7 +292,7 @@ enum http_outcome api_silence(struct http_call *call)
     if (s->notify == NULL)
         return http_fail(call, 503, "alerts are not available");
 
-    if (call->step == 0) {
+    if (call->step == HTTP_STEP_START) {
         int rc = notify_request_silence(s->notify, s->deps->registry, &request, s->time, &call->event, &e);
         if (rc != 0)
             return http_fail(call, status_of(rc), "%s", e.text);
@@ -312,7 +312,7 @@ enum http_outcome api_dismiss(struct http_call *call)
     const struct dismissal_request request = {
         .service = call->args[0], .instance = http_param(call, "id"), .client = &call->access};
     struct err e;
-    if (call->step > 0)
+    if (call->step != HTTP_STEP_START)
         return run_write(call, (struct event){.type = EVENT_DISMISS});
 
     if (has_other_params(call))
