@@ -3,9 +3,9 @@
  * backlog. */
 #include "cluster/membership/private.h"
 
-#define STATEMENT_MS 2500  /* What a ping states counts for this long. */
-#define BACKLOG_MS   10000 /* A backlog counts for longer, because it delays the pings too. */
-#define STEADY_MS    3000  /* The nodes resume at different times, and the first must not attract all clients. */
+#define STATEMENT_MS         2500  /* What a ping states counts for this long. */
+#define BACKLOG_STATEMENT_MS 10000 /* A backlog counts for longer, because it delays the pings too. */
+#define STEADY_MS            3000 /* The nodes resume at different times, and the first must not attract all clients. */
 
 enum check_status outage_own_status(const struct membership *m)
 {
@@ -70,7 +70,7 @@ bool outage_have_peers_backlog(const struct membership *m)
         const struct heartbeat *peer = &n->heartbeat;
         if (!peer->has_backlog && has_statement(m, peer))
             return false;
-        has_witness |= peer->has_backlog && m->ctx->now_ms < peer->stated_ms + BACKLOG_MS;
+        has_witness |= peer->has_backlog && m->ctx->now_ms < peer->stated_ms + BACKLOG_STATEMENT_MS;
     }
     return has_witness;
 }

@@ -4,13 +4,13 @@
 #include "model/registry/entry.h"
 #include "model/registry/private.h"
 
-#define BACKLOG_MS    1000  /* A shorter wait is normal. A client gives up on a node after 2.5 s. */
-#define MOVE_GAP_MS   500   /* Ends a stream of changes of owner. */
-#define RETURN_GAP_MS 3000  /* Waiting clients get in more often than this. */
-#define REPEAT_MS     60000 /* A client that returns again within this time proves nothing new. */
-#define BEHIND_MIN_MS 5000
-#define BEHIND_MAX_MS 60000
-#define GRACE_MAX_MS  15000
+#define NORMAL_WAIT_MS 1000  /* A shorter wait is normal. A client gives up on a node after 2.5 s. */
+#define MOVE_GAP_MS    500   /* Ends a stream of changes of owner. */
+#define RETURN_GAP_MS  3000  /* Waiting clients get in more often than this. */
+#define REPEAT_MS      60000 /* A client that returns again within this time proves nothing new. */
+#define BEHIND_MIN_MS  5000
+#define BEHIND_MAX_MS  60000
+#define GRACE_MAX_MS   15000
 
 /* Backlogs that follow each other count for this long, or for the shorter time if anyone could have caused them. */
 #define EXCUSE_MAX_MS   120000
@@ -26,7 +26,7 @@ static bool is_within(uint64_t limit_ms, uint64_t since_ms, uint64_t now_ms)
 /* `is_proven` means that clients with a valid token are affected. */
 static void note_wait(struct backlog *b, uint64_t since_ms, bool is_proven, uint64_t now_ms)
 {
-    if (now_ms < since_ms + BACKLOG_MS)
+    if (now_ms < since_ms + NORMAL_WAIT_MS)
         return;
     if (!is_within(CALM_MS, b->latest_ms, now_ms))
         b->first_ms = now_ms;
