@@ -170,5 +170,5 @@ uint64_t lease_interval_ms(const struct lease *l)
     uint64_t interval_ms = l->lease_s * 1000 / 3;
     if (l->renew_timeout_s == 0)
         return interval_ms;
-    return clock_earlier(interval_ms, (uint64_t)l->renew_timeout_s * 1000 / 4);
+    return clock_earlier(interval_ms, (uint64_t)l->renew_timeout_s * 1000 / RENEWALS_PER_TIMEOUT);
 }

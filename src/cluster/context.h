@@ -10,6 +10,9 @@
 #include "cluster/layout.h"
 
 #define CALL_MS 2000 /* Timeout of most etcd calls. Shorter than the client timeout of 5 s. */
+/* Timeout of a proxied request, during which the client waits. Messages to a peer share the connection's queue with
+ * those requests, so they must have the same timeout. */
+#define PEER_REPLY_MS 1000
 
 struct cluster_context {
     struct cluster_options options;

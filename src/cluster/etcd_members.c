@@ -3,8 +3,6 @@
 #include "base/minmax.h"
 #include "base/text/cstr.h"
 
-#define POLL_MS 10000
-
 /* Stores the status of the current member, and starts or ends the context's out-of-space state accordingly. A node that
  * writes nothing learns only here whether etcd is full. */
 static void record_status(struct etcd_members *m, const struct etcd_status *status)
@@ -59,7 +57,7 @@ void etcd_members_begin(struct etcd_members *m)
     if (m->current == 0) {
         if (!context_due_or_schedule(m->ctx, m->round_ms))
             return;
-        m->round_ms = context_schedule_in(m->ctx, POLL_MS);
+        m->round_ms = context_schedule_in(m->ctx, ETCD_MEMBERS_POLL_MS);
     }
     m->is_pending = true;
     m->sent_ms = m->ctx->now_ms;

@@ -4,7 +4,8 @@
 
 #include "cluster/context.h"
 
-#define ETCD_MEMBERS_MAX 16
+#define ETCD_MEMBERS_MAX     16
+#define ETCD_MEMBERS_POLL_MS 10000
 
 /* Initialise to zero, apart from `ctx`. */
 struct etcd_members {

@@ -7,7 +7,7 @@
 #include "base/map.h"
 #include "client/lease_client.h"
 
-#define LEASES_RENEW_MS 2500 /* the longest time between renewals; a quarter of RENEW_TIMEOUT_DEFAULT */
+#define LEASES_RENEW_MS RENEW_INTERVAL_MS /* the longest time between renewals */
 
 struct leases {
     struct lease_client client;

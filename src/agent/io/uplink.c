@@ -22,8 +22,7 @@
 #include "model/registry/host_name.h"
 #include "platform/sys/thread.h"
 
-#define REPORT_MS      20000 /* how often an unchanged report is repeated */
-#define SHARED_POLL_MS 200   /* how often to ask whether the server still loads the files that are left to it */
+#define SHARED_POLL_MS 200 /* how often to ask whether the server still loads the files that are left to it */
 
 /* What the event loop has for the thread. */
 struct uplink_inbox {
@@ -216,7 +215,7 @@ static int report_host(struct uplink *u, struct err *e)
 
     u->reported = lookup;
     u->has_reported_invalid_file = has_invalid_file;
-    u->report_ms = clock_mono_ms() + REPORT_MS;
+    u->report_ms = clock_mono_ms() + HOST_REPORT_INTERVAL_MS;
     if (!client_may_use(c, FEATURE_HOST_REPORTS))
         return 0;
 

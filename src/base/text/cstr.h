@@ -8,6 +8,10 @@
 
 #include "base/array.h"
 
+/* The value of a macro as a string literal. */
+#define CSTR_OF(macro)     CSTR_QUOTE(macro)
+#define CSTR_QUOTE(tokens) #tokens
+
 /* Copies as much of `text` as fits into an array of characters, which always ends with a NUL. */
 #define CSTR_COPY(array, text) ((void)snprintf(array, ARRAY_LEN(array), "%s", text))
 

@@ -3,8 +3,9 @@
 
 #include "cli/cmd/table.h"
 #include "client/cmdline/screen.h"
+#include "control/notify/options.h"
 
-#define TEST_TIMEOUT_MS 125000 /* reply timeout; longer than the server's delivery timeout */
+#define TEST_TIMEOUT_MS ((MAIL_TIMEOUT_S + 5) * 1000) /* reply timeout */
 
 /* ── test message ── */
 

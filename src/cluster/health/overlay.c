@@ -23,11 +23,12 @@
 #define SCAN_MS           250
 #define OVERDUE_MARGIN_MS 4000 /* An owner restarts RENEW_TIMEOUT when etcd is back, which it may notice late. */
 #define REFRESH_MS        2000
-#define CURRENT_MS        5000 /* A report outranks this node's probes for this long, so one repetition may be lost. */
 #define PAUSE_MS          500  /* A shorter pause, such as a resync at startup, starts no probes. */
 #define SEARCH_MS         8000 /* The clients of a failed node have moved within this time. */
 #define SLICE             500  /* Instances scanned per event loop iteration. Their port probes must all find a slot. */
 #define UNANSWERED_MAX    4096 /* The scan waits at this many messages, to leave room for proxied renewals. */
+/* A report outranks this node's probes for this long, so one repetition may be lost. */
+#define CURRENT_MS (2 * REFRESH_MS + 1000)
 
 #define NO_VERDICT plain_verdict(STATE_NONE)
 

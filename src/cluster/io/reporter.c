@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/minmax.h"
+#include "cluster/etcd_members.h"
 #include "cluster/io/private.h"
 #include "control/notify/io/module.h"
 
@@ -18,7 +19,8 @@
 #define PROBE_INTERVAL_MS 10000
 #define RESTART_MS        10000  /* A node may be away for this long without an alert. */
 #define REFRESH_MS        150000 /* Within this time, `rollcall cluster` takes a removed server out of the endpoints. */
-#define MEMBER_POLL_MS    15000  /* Within this time, the status of every etcd member has been polled again. */
+/* Within this time, the status of every etcd member has been polled again. */
+#define MEMBER_POLL_MS (ETCD_MEMBERS_POLL_MS + 5000)
 
 /* Writes a key that sorts nodes in election order: the leader first, then by name. */
 static void sort_key(const struct cluster_node *node, char out[HOST_NAME_SIZE + 1])

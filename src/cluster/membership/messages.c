@@ -3,7 +3,6 @@
 
 #include "cluster/membership/messages.h"
 
-#define REPLY_MS   1000 /* Must equal the timeout of proxied requests, which share the connection's queue. */
 #define CONTACT_MS 3000 /* A reply proves for this long that the node is not isolated. */
 
 /* Sends a request to another node, with this node as the sender. `done` later receives the reply or the failure. */
@@ -40,7 +39,7 @@ void message_send(struct membership *m, const struct node *to, struct proxy_requ
     if (node_is_self(to) || to->token == NULL)
         return;
     m->contact.n_unanswered++;
-    request(to, q, REPLY_MS, on_reply, m);
+    request(to, q, PEER_REPLY_MS, on_reply, m);
 }
 
 bool node_is_witness(const struct node *n)

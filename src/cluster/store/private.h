@@ -44,7 +44,7 @@
  *     queued ──► in a batch ──► committed         its event arrived with those of the batch
  *       ▲             │
  *       └── fenced ───┤                           the node key was rewritten before the batch committed
- *                     └───────► outcome unknown   after WRITE_MS; a write that is still queued fails instead
+ *                     └───────► outcome unknown   after ETCD_WRITE_MS; a write that is still queued fails instead
  *
  * In any state, a conflicting change to the same instance cancels the write without a result. */
 #ifndef CLUSTER_STORE_PRIVATE_H

@@ -10,8 +10,6 @@
 
 #include "base/xalloc.h"
 
-#define PROXY_MS 1000 /* Timeout of a proxied request, during which the client waits. */
-
 /* Completes a proxied request for the registry: with UPDATE_DONE and the owner's reply, or with UPDATE_FAILED if the
  * owner is unavailable, which makes the registry write instead. A host-bound instance gets an error reply instead. */
 static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
@@ -69,7 +67,7 @@ static void send_request(struct cluster_store *s, const struct store_op *op, con
         q.report.passed_age_ms = 0;
     list_push(&s->proxied, &i->link);
     s->counts.proxied++;
-    peers->vtable->request(peers, &to, &q, PROXY_MS, on_reply, i);
+    peers->vtable->request(peers, &to, &q, PEER_REPLY_MS, on_reply, i);
 }
 
 void proxy_submit(struct cluster_store *s, const struct store_op *op)

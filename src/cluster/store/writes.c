@@ -11,7 +11,7 @@
  * and their writes are resent. No write is therefore applied twice, and late transactions from a replaced process or an
  * expired session have no effect.
  *
- * After WRITE_MS, a queued write is reported as failed and an in-flight write as "outcome unknown". If its event
+ * After ETCD_WRITE_MS, a queued write is reported as failed and an in-flight write as "outcome unknown". If its event
  * arrives later, it is delivered like a change by another node. Its batch is in doubt until it is resolved. Meanwhile,
  * no other batch is sent and STORE_SYNC waits, so that the write cannot take effect after a later request (rule 10).
  *
@@ -27,7 +27,6 @@
 #include "base/must.h"
 #include "base/xalloc.h"
 
-#define WRITE_MS     4000         /* Timeout of a write, from its submission. Shorter than the client timeout of 5 s. */
 #define BATCHES_MAX  8            /* Maximum transactions in flight. Further writes accumulate in the queue. */
 #define SCAN_MAX     1000         /* Maximum queued writes examined to fill one batch. */
 #define BATCH_BYTES  (512 * 1024) /* A batch ends with the value that reaches this size; etcd accepts 1.5 MiB. */
@@ -206,7 +205,7 @@ static struct write *write_new(struct cluster_store *s, const struct store_op *o
     w->base = op->base;
     w->is_forced = op->is_forced;
     w->writes_barrier = op->is_deregistration;
-    w->item.deadline_ms = s->ctx->now_ms + WRITE_MS;
+    w->item.deadline_ms = s->ctx->now_ms + ETCD_WRITE_MS;
     w->item.update.ticket = op->ticket;
     if (op->actor != NULL)
         w->item.actor = actor_copy(op->actor);

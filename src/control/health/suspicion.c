@@ -25,7 +25,7 @@
  * 250 heartbeats a second. */
 #define HEARTBEAT_COST      12
 #define HEARTBEAT_SPEEDUP   (CHECK_ADAPTIVE_INTERVAL_MS / HEARTBEAT_MS)
-#define RENEW_TIMEOUT_MAX_S 10
+#define RENEW_TIMEOUT_MAX_S RENEW_TIMEOUT_DEFAULT_S
 #define SYN_GAP_US          500 /* On average, between any two SYNs, */
 #define SYN_BURST           64  /* after this many at once. */
 /* The ports of an address that take turns in a burst. A single one may drop SYNs because its backlog is full. */

@@ -28,7 +28,7 @@
 #define SAVE_BATCH     100  /* reports in SAVE_MS, so that a change of all hosts leaves the store to others */
 #define SAVE_MS        200
 #define JUDGE_MS       5000
-#define ABSENT_MS      60000 /* three missed reports */
+#define ABSENT_MS      (3 * HOST_REPORT_INTERVAL_MS)
 #define DEPARTED_MS    (3600 * 1000)
 #define DAY_S          (24 * 3600)
 #define FAULT_WAIT_S   30 /* It outlasts one failed lookup, and lets all hosts notice a shared fault. */

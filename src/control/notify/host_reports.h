@@ -13,9 +13,10 @@
 #include "control/notify/alert_event.h"
 #include "dns/host_lookup.h"
 
-#define HOST_REPORT_KEY      "all/host/" /* + HOST/HOLDER */
-#define HOST_REPORTS_MAX     65536       /* One token may have half of what the others leave. */
-#define INVALID_FILE_WAIT_MS 15000 /* A server or an agent keeps quiet about a file that is invalid for less time. */
+#define HOST_REPORT_KEY         "all/host/" /* + HOST/HOLDER */
+#define HOST_REPORTS_MAX        65536       /* One token may have half of what the others leave. */
+#define HOST_REPORT_INTERVAL_MS 20000       /* An agent repeats an unchanged report this often. */
+#define INVALID_FILE_WAIT_MS    15000 /* A server or an agent keeps quiet about a file that is invalid for less time. */
 
 /* An agent, as the server knows it. */
 struct reporter {

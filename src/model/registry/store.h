@@ -23,6 +23,9 @@
 #include "model/registry/setting/setting.h"
 #include "model/spec/address.h"
 
+/* Timeout of a write to etcd, from its submission. Shorter than the client timeout of 5 s. */
+#define ETCD_WRITE_MS 4000
+
 struct instance_spec;
 struct instance_checks;
 

@@ -9,16 +9,23 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "base/text/cstr.h"
 #include "model/spec/address.h"
 
 /* A server asks for heartbeats on multiples of this time, and clients move their renewals to the same moments, because
  * most of the cost of either is the server's wakeup. */
-#define HEARTBEAT_BATCH_MS    250
-#define RENEW_TIMEOUT_DEFAULT "10" /* seconds; for the clients that keep renewing */
-#define SOURCE_MAX            200  /* bytes */
-#define KEEPER_MAX            160  /* bytes */
-#define HOLDER_MAX            64   /* bytes */
-#define CREDENTIAL_LEN        8    /* hexadecimal digits */
+#define HEARTBEAT_BATCH_MS 250
+
+/* The RENEW_TIMEOUT of the clients that keep renewing, and the resulting time between their renewals. */
+#define RENEW_TIMEOUT_DEFAULT_S 10
+#define RENEW_TIMEOUT_DEFAULT   CSTR_OF(RENEW_TIMEOUT_DEFAULT_S)
+#define RENEWALS_PER_TIMEOUT    4
+#define RENEW_INTERVAL_MS       (RENEW_TIMEOUT_DEFAULT_S * 1000 / RENEWALS_PER_TIMEOUT)
+
+#define SOURCE_MAX     200 /* bytes */
+#define KEEPER_MAX     160 /* bytes */
+#define HOLDER_MAX     64  /* bytes */
+#define CREDENTIAL_LEN 8   /* hexadecimal digits */
 
 /* The values of SILENT. */
 #define SILENT_CHECKED  "checked"  /* The server runs a health check of the instance. */

@@ -11,8 +11,6 @@
 #include "control/store/options.h"
 #include "platform/sys/secret.h"
 
-#define FORGET_TIMEOUT_MS 4000 /* as for other writes to etcd */
-
 /* The FORGET that waits for etcd. There is at most one. */
 struct pending_forget {
     char node[NODE_NAME_MAX + 1]; /* "" if there is none */
@@ -132,7 +130,7 @@ static void start_forget(void *self, const char *node, const struct actor *actor
         return;
     }
     p->forget = (struct pending_forget){
-        .request = request, .deadline_ms = p->deps.time->mono_ms + FORGET_TIMEOUT_MS, .actor = *actor};
+        .request = request, .deadline_ms = p->deps.time->mono_ms + ETCD_WRITE_MS, .actor = *actor};
     CSTR_COPY(p->forget.node, node);
 }
 

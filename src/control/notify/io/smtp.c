@@ -11,9 +11,9 @@
 
 #include "base/text/cstr.h"
 #include "control/notify/io/transfer.h"
+#include "control/notify/options.h"
 
-#define MAIL_TIMEOUT_S 120.  /* allows for slow spam filters; a premature timeout would duplicate the mail */
-#define REPLIES_MAX    65536 /* limit on the total size of the server's replies, in bytes */
+#define REPLIES_MAX 65536 /* limit on the total size of the server's replies, in bytes */
 
 /* The first digit of a reply code (RFC 5321 section 4.2.1). */
 #define REPLY_COMPLETED    '2'

@@ -38,12 +38,13 @@
 #include "model/spec/spec.h"
 #include "model/spec/spec_text.h"
 #include "control/store/io/sqlite_file.h"
+#include "control/store/io/sqlite_open.h"
 #include "platform/sys/thread.h"
 
 #define GROUP_MAX   2048   /* maximum writes per transaction */
 #define PENDING_MAX 262144 /* maximum outstanding writes, about 40 MB */
 #define UPKEEP_MS   1000
-#define HANG_MS     3000 /* The disk counts as hung after this time; longer than SQLite's busy timeout. */
+#define HANG_MS     (DATABASE_BUSY_MS + 1000) /* The disk counts as hung after this time. */
 
 /* A FIFO queue of writes. */
 struct queue {

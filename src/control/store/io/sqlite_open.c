@@ -18,7 +18,6 @@
 #include "control/store/io/sqlite_repair.h"
 #include "control/store/io/sqlite_schema.h"
 
-#define BUSY_MS        2000       /* time to wait for another program's database lock */
 #define WAL_SIZE_LIMIT "67108864" /* bytes of the WAL retained after a checkpoint */
 #define CACHE_KIB      "16384"
 #define HEADER_SIZE    100 /* bytes in the header of an SQLite file */
@@ -118,7 +117,7 @@ static int connect_to(struct sqlite_database *d, const char *name, int flags, co
     int code = sqlite_connect(name, &d->db, flags, vfs);
     if (code != SQLITE_OK)
         return code;
-    (void)sqlite3_busy_timeout(d->db, BUSY_MS);
+    (void)sqlite3_busy_timeout(d->db, DATABASE_BUSY_MS);
     (void)sqlite3_db_config(d->db, SQLITE_DBCONFIG_DEFENSIVE, 1, (int *)NULL);
     (void)sqlite3_db_config(d->db, SQLITE_DBCONFIG_TRUSTED_SCHEMA, 0, (int *)NULL);
     (void)sqlite3_db_config(d->db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, (int *)NULL);

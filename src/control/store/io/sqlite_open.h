@@ -10,6 +10,8 @@
 #include "control/store/io/sqlite_audit.h"
 #include "control/store/io/sqlite_lock.h"
 
+#define DATABASE_BUSY_MS 2000 /* time to wait for another program's database lock */
+
 struct sqlite_database {
     char path[PATH_MAX]; /* without symbolic links, so that all names of one database share one lock */
     sqlite3 *db;

@@ -16,7 +16,7 @@
 #define EXCUSE_MAX_MS   120000
 #define UNPROVEN_MAX_MS 12000
 /* The least time until the next series. It exceeds GRACE_MAX_MS, so that every postponed deadline passes. */
-#define CALM_MS 20000
+#define CALM_MS (GRACE_MAX_MS + 5000)
 
 static bool is_within(uint64_t limit_ms, uint64_t since_ms, uint64_t now_ms)
 {
