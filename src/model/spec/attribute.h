@@ -74,7 +74,7 @@
         .type = ATTR_NUMBER, .max = 86400) \
     ONE(OWN_ADDRESS, own_address, "OWN_ADDRESS", "own-address", NULL, \
         "if bound, be critical while the node lacks the address (default: set by the server)", .type = ATTR_FLAG) \
-    ONE(SOURCE, source, "SOURCE text", "source", "TEXT", "what defines the instance; it is only shown to operators", \
+    ONE(SOURCE, source, "SOURCE text", "source", "TEXT", "what defines the instance, such as a file or a container", \
         .type = ATTR_STRING, .max = SOURCE_MAX) \
     ONE(HOLDER, holder, "HOLDER name", "holder", "NAME", \
         "identifies the client that renews the lease (default: a unique name for run and --keep)", \
@@ -146,7 +146,9 @@ const char *attribute_text(const struct instance_spec *d, enum attribute_id id);
 /* Returns a number, or its default if it is not set. A flag is 0 or 1. */
 uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
 
-/* The prefixes of SOURCE are a stored format, which agents and servers of other releases read. Do not reword them.
+/* SOURCE is shown to operators, but programs also act on its prefixes: an agent when it adopts the instances of its
+ * predecessor (agent/io/leases.c), the texts of alerts, and `rollcall ls`. The prefixes are therefore a stored format,
+ * which other releases read. Do not reword them.
  * SOURCE_STOPPING marks an instance that an agent of 1.x has drained without HOLDER. Its successor ends that drain. */
 #define SOURCE_STOPPING      "stopping "
 #define SOURCE_CONTAINER     "container "   /* starts the origin of a container, "container NAME on HOST" */
