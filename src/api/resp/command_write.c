@@ -21,12 +21,10 @@ struct register_args {
     struct region_input region_addresses[RESP_ARGS_MAX / 2];
 };
 
-/* Replies that argv[at] is not an option of REGISTER, and suggests the closest one or lists all. */
+/* Replies that argv[at] is not an option of REGISTER, and suggests the closest one if there is any. */
 static enum command_outcome reply_unknown_option(struct command_call *call, size_t at)
 {
     struct nearest near;
-    char names[ERR_TEXT_MAX] = "";
-    size_t len = 0;
 
     nearest_init(&near, call->argv[at].text);
     for (size_t i = 0; i < N_REGISTER_OPTIONS; i++)
@@ -35,12 +33,9 @@ static enum command_outcome reply_unknown_option(struct command_call *call, size
     if (nearest_best(&near) != NULL)
         return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; did you mean %s?", at,
                             QUOTED_MAX, call->argv[at].text, nearest_best(&near));
-    for (size_t i = 0; i < N_REGISTER_OPTIONS && len < sizeof(names); i++)
-        if (!attribute_table[i].is_internal)
-            len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", i > 0 ? ", " : "",
-                                    attribute_table[i].keyword);
-    return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; expected one of %s", at,
-                        QUOTED_MAX, call->argv[at].text, names);
+    return command_fail(call, ERR_BADARG,
+                        "argument %zu: unknown REGISTER option \"%.*s\"; HELP REGISTER lists the options", at,
+                        QUOTED_MAX, call->argv[at].text);
 }
 
 /* Returns the option of REGISTER with this keyword, or N_REGISTER_OPTIONS. */

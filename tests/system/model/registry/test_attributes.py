@@ -2,6 +2,7 @@
 SAMPLES. The sample of a flag is an empty list."""
 
 import json
+import re
 import urllib.request
 
 import pytest
@@ -34,9 +35,10 @@ def listed(s):
 @pytest.mark.invariant
 def test_attributes_survive_restart_backup_and_update(server):
     s, other = server(options={"store.type": "sqlite", "store.path": "{directory}/registry.db"}), server()
-    with pytest.raises(redis.ResponseError, match="; expected one of " + ", ".join(SAMPLES) + "$"):
+    with pytest.raises(redis.ResponseError, match="; HELP REGISTER lists the options$"):
         s.call("REGISTER", "web", "10.0.0.5", 80, "NONSENSE")
     usage = str(s.call("HELP", "REGISTER"))
+    assert re.findall(r"\[([A-Z_]+)", usage) == list(SAMPLES)
     assert all((f"[{name} " if values else f"[{name}]") in usage for name, values in SAMPLES.items())
     register(s)
     everything = listed(s)

@@ -266,7 +266,7 @@ static void errors_describe_expected_input(void **state)
         {"REGISTER web 10.0.0.5 80 WIEGHT 3\n",
          "-BADARG argument 4: unknown REGISTER option \"WIEGHT\"; did you mean WEIGHT?"},
         {"REGISTER web 10.0.0.5 80 bla\n",
-         "-BADARG argument 4: unknown REGISTER option \"bla\"; expected one of ID, TTL, "},
+         "-BADARG argument 4: unknown REGISTER option \"bla\"; HELP REGISTER lists the options"},
         {"REGISTER web 10.0.0.5 80 TTL\n", "-BADARG argument 4: TTL requires a value: TTL duration"},
         {"REGISTER web 10.0.0.5 80 META k\n", "-BADARG argument 4: META requires a value: META k v"},
         {"REGISTER web 10.0.0.5 80 TTL 5s TTL 6s\n", "-BADARG argument 6: TTL is given twice"},
