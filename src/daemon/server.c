@@ -330,6 +330,7 @@ static void make_core(struct server *s)
         s->registry_id = s->upgrade_in.registry_id;
     else
         s->registry_id = random_u64();
+
     uint64_t revision = first_revision(s);
     make_core_parts(s, revision);
 

@@ -167,6 +167,7 @@ static void collect(struct catalog_scratch *p, const struct reply *map, bool res
     const struct reply *resolved = reply_field(map, "resolved");
     if (resolves_hosts && resolved != NULL)
         p->in.address = resolved_address(resolved, ordinal, p->address);
+
     int64_t lease_ms = reply_field_number(map, "lease_ms", 0);
     if (lease_ms >= 0 && lease_ms <= UINT32_MAX)
         p->in.lease_ms = (uint32_t)lease_ms;
@@ -182,6 +183,7 @@ static void collect(struct catalog_scratch *p, const struct reply *map, bool res
     p->in.holder = NULL;     /* A restored one would lock out the client that holds the lease by then. */
 
     collect_check_tags(p, reply_field(map, "check_tags"));
+
     if (resolves_hosts) { /* These formats describe what is served, not what was registered. */
         collect_attribute(p, ATTRIBUTE_WEIGHT, reply_field(map, "override_weight"));
         collect_attribute(p, ATTRIBUTE_PRIORITY, reply_field(map, "override_priority"));

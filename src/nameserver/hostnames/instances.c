@@ -305,6 +305,7 @@ void host_instances_resolve(struct host_instances *r, uint64_t now_ms)
         list_splice(&r->changed, &relieved->limited);
         list_remove(&relieved->waiting);
     }
+
     distribute_changes(r);
 
     size_t cost = 0;

@@ -138,6 +138,7 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
             out_len = 0;
         }
     }
+
     if (state == CONN_OPEN)
         state = send_responses(c, t->out, out_len);
 

@@ -81,14 +81,15 @@ static struct check_state *inherit_check(const struct entry *e, const struct ins
     check_begin(out, spec, now_ms);
     if (k + 1 == check_source->n_checks && spec_has_port_probe(check_source) && spec_is_from_consul(check_source))
         out->status = CHECK_PASSING; /* The instance is healthy until that probe says otherwise. */
+
     if (instance_n_checks(&e->pub) == 0) {
         inherit_remote_check(e, check_source, k, out);
         return NULL;
     }
-
     int i = previous_check(e->pub.checks->source, check_source, k);
     if (i < 0 || e->pub.checks->states[i].is_external)
         return NULL;
+
     uint64_t new_expiry_ms = out->expiry_ms;
     *out = e->pub.checks->states[i];
     if (strcmp(e->pub.checks->specs[i].text, spec->text) != 0) /* The TTL may have changed. */
