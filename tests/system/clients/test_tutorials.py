@@ -167,6 +167,7 @@ def test_application_hosts(terminal, guide):
     terminal.start("nc -lk 127.0.0.1 5432 & rollcall agent")
     serves(terminal, "db", "10.0.0.53")
     terminal.run("rollcall register web 10.0.0.53 80 --id id")  # for the placeholder ID
+    terminal.run("rollcall register web 10.0.1.6 80 --ttl 0")  # on another host, so that a drain can proceed
     terminal.run("ln -s /bin/true /usr/local/bin/docker")
     guide.finish()
 
@@ -385,8 +386,10 @@ def test_registering_services(terminal, guide):
         terminal.stop()
         serves(terminal, "web", "")
     terminal.run("rollcall register web 10.0.0.5 8080 --ttl 0")
+    terminal.run("rollcall register web 10.0.0.6 8080 --ttl 0 --id other")
     guide.run("rollcall drain web")
-    serves(terminal, "web", "")
+    serves(terminal, "web", "10.0.0.6")
+    terminal.run("rollcall deregister web other")
     terminal.start(guide.take("while"))
     serves(terminal, "user_service", "10.0.0.5")
     terminal.stop()
