@@ -102,23 +102,24 @@ load_backup() {
 
 list_starting_services() { as_admin ls --json | jq -r '[.[] | select(.states.starting) | .name] | join(" ")'; }
 
-# Prints the application hosts that have leased instances in the backup, and whose agents have not returned.
-list_absent_hosts() {
+# Prints the application hosts that have leased instances in the backup.
+list_leasing_hosts() {
     jq -r "$jq_authors"'.services[] | select(.lease) | token // empty' "$restoring" |
         sed -n 's/^host-\([^.]*\).*/\1/p' | sort -u |
-        grep -vxF -f <(list_hosts | awk '$2 == "server" { print $1 }') -f <(list_agents | cut -d ' ' -f 1) |
-        paste -s -d ' ' || :
+        grep -vxF -f <(list_hosts | awk '$2 == "server" { print $1 }') || :
 }
 
-# The restored leases of a host end unless its agent finds this server.
+# The restored leases of a host end unless its agent finds this server. The list of absent hosts only shrinks, which
+# bounds the wait.
 wait_for_hosts() {
     local absent awaited='' deadline
-    while absent=$(list_absent_hosts) && [ -n "$absent" ]; do
+    absent=$(list_leasing_hosts)
+    while absent=$(grep -vxF -f <(list_agents | cut -d ' ' -f 1) <<<"$absent") && [ -n "$absent" ]; do
         if [ "$absent" != "$awaited" ]; then
             awaited=$absent deadline=$(($(uptime_s) + hold_hosts_s))
-            say "  Waiting up to $hold_hosts_s s for the agents of: $absent"
+            say "  Waiting up to $hold_hosts_s s for the agents of: ${absent//$'\n'/ }"
         elif [ "$(uptime_s)" -ge "$deadline" ]; then
-            say "warning: the services of these hosts are out of DNS until their agents return: $absent"
+            say "warning: the services of these hosts are out of DNS until their agents return: ${absent//$'\n'/ }"
             : >"$tmp/incomplete"
             return
         fi
