@@ -41,6 +41,7 @@ def site(request, start_network, server, cluster, start_agent, tmp_path):
         yield site
 
 
+@pytest.mark.costly
 @pytest.mark.extended
 @pytest.mark.parametrize("start_s", [3, pytest.param(15, marks=pytest.mark.soak)])
 def test_a_rolling_restart_loses_no_request_and_a_broken_release_stops(site, start_s):

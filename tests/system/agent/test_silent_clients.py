@@ -16,6 +16,8 @@ from listing import listed, pairs
 from ports import free_port
 from waiting import stays, wait_until
 
+pytestmark = pytest.mark.costly
+
 LEASE_S = 10  # As with the default of 30 s, the clients renew every 2.5 s and are silent after 6 s.
 PORT = 7400
 SERVER, A, B, C = (f"{hosts.NETWORK}{n}" for n in (1, 2, 3, 4))

@@ -162,6 +162,7 @@ TIMES_OUT, REFUSES = ("critical", "", "FAILURE", "timeout"), ("critical", "", "F
 DRAINS = ()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("first_holders, steps, is_reset", [
     ("a", [("a", DENIES, ""), ("b", GAINS, "b")], True),
     ("a", [("b", GAINS, "ab"), ("a", DENIES, "b")], True),

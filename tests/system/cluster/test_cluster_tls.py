@@ -68,6 +68,7 @@ def test_running_cluster_moves_to_tls(cluster, tmp_path):
     assert "issuer" in reload(c[0], "reload_failed")
 
 
+@pytest.mark.costly
 def test_rotating_every_credential_loses_nothing(cluster, tmp_path):
     old, new = Authority(tmp_path, "old"), Authority(tmp_path, "new")
     ca = write_secret(tmp_path / "ca.pem", old.pem.read_text())

@@ -74,6 +74,7 @@ def random_history(rng, n, clients):
     return ops
 
 
+@pytest.mark.costly
 def test_long_histories():
     """300 operations from ten clients, with 10 % of writes unacknowledged, pass until a stale read is added."""
     refused = 0

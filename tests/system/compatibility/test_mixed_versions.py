@@ -382,6 +382,7 @@ def test_ports_are_checked_without_the_last_node_of_2_0(mixed, forget_node_of_2_
     wait_served(nodes, "db", STEADY)
 
 
+@pytest.mark.costly
 def test_nodes_agree_on_503_and_429_with_and_without_a_node_of_1_2(mixed, forget_node_of_1_2, start_agent, programs,
                                                                    tmp_path):
     nodes = [mixed["old"], mixed["new"]]

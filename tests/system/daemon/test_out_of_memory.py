@@ -163,6 +163,7 @@ def assert_serves(s):
     assert "out_of_memory" not in s.log()
 
 
+@pytest.mark.costly
 @pytest.mark.extended
 def test_floods_on_all_ports_fit_the_stated_limit(server):
     with contextlib.ExitStack() as stack:

@@ -124,6 +124,7 @@ def node_modules(tmp_path_factory):
     return directory / "node_modules"
 
 
+@pytest.mark.costly
 @pytest.mark.third_party
 def test_npm_consul_registers_and_watches(server, node_modules):
     s = server()

@@ -17,7 +17,7 @@ from fake_engine import FakeEngine
 from http_client import http_request
 from waiting import TIMEOUT_S, sometimes, stays
 
-pytestmark = [pytest.mark.seconds(240), pytest.mark.third_party,
+pytestmark = [pytest.mark.seconds(240), pytest.mark.third_party, pytest.mark.costly,
               pytest.mark.skipif(browser.CHROMIUM is None or browser.DRIVER is None,
                                  reason="apt-get install chromium chromium-driver")]
 

@@ -117,6 +117,7 @@ def test_resuming_beyond_the_history_and_after_a_restart_gives_a_snapshot(server
         assert [(f["type"], f["id"]) for f in frames] == [("snapshot", "new")]
 
 
+@pytest.mark.costly
 @pytest.mark.extended
 @pytest.mark.parametrize("n", [32000, pytest.param(128000, marks=pytest.mark.soak)])
 def test_large_snapshot_while_the_registry_changes(server, n):

@@ -12,7 +12,7 @@ from http_client import http_request
 from ports import free_port
 from waiting import wait_until
 
-pytestmark = pytest.mark.seconds(60)
+pytestmark = [pytest.mark.seconds(60), pytest.mark.costly]
 
 PASS, FAIL = (200, 0), (503, 0)
 

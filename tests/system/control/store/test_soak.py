@@ -31,6 +31,7 @@ def build_directory(tmp_path, wrapper=None):
     return str(tmp_path)
 
 
+@pytest.mark.costly
 @pytest.mark.seconds(300)
 def test_all_parts(tmp_path):
     results = tmp_path / "RESULTS.md"

@@ -31,6 +31,7 @@ def test_every_resource_has_a_saturator():
     assert covered == set(documented_resources())
 
 
+@pytest.mark.costly
 @pytest.mark.extended
 @pytest.mark.parametrize("saturator", SATURATORS, ids=lambda saturator: saturator.fill.__name__)
 def test_bystander_is_unaffected(saturator, server, request, tmp_path):

@@ -97,6 +97,7 @@ def compare(programs, seeds, allowed_share):
         pytest.fail("\n".join(complaints), pytrace=False)
 
 
+@pytest.mark.costly
 def test_few_lookups_are_worse_in_fixed_schedules(programs):
     compare(programs, range(5, 11), 0.04)
 

@@ -63,7 +63,7 @@ def answers_of(response, query):
     return found
 
 
-@pytest.mark.parametrize("services", [200, pytest.param(10000, marks=pytest.mark.extended)])
+@pytest.mark.parametrize("services", [200, pytest.param(10000, marks=[pytest.mark.extended, pytest.mark.costly])])
 def test_first_queries_need_no_control_thread(server, services):
     s = server(options={"dns.answer": "all", "server.log_level": "warn"})
     if (reason := StoppedThread.skip_reason(s.pid)) is not None:
