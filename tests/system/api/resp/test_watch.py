@@ -117,26 +117,29 @@ def test_resuming_beyond_the_history_and_after_a_restart_gives_a_snapshot(server
         assert [(f["type"], f["id"]) for f in frames] == [("snapshot", "new")]
 
 
+def send_in_batches(s, commands):
+    """The library reads no reply while it sends, and the server stops reading from a client with unread replies."""
+    p = s.redis().pipeline(transaction=False)
+    for command in commands:
+        p.execute_command(*command)
+        if len(p) == 1000:
+            p.execute()
+    p.execute()
+
+
 @pytest.mark.costly
 @pytest.mark.extended
 @pytest.mark.parametrize("n", [32000, pytest.param(128000, marks=pytest.mark.soak)])
 def test_large_snapshot_while_the_registry_changes(server, n):
     """The larger snapshot exceeds the reply limit of 32 MiB. The watcher's final state must match the registry."""
     s = server(options={"registry.history": 100000})
-    p = s.redis().pipeline(transaction=False)
-    for i in range(n):
-        p.execute_command("REGISTER", f"svc{i % 50:059}", "10.0.0.1", 1 + i // 50, "ID", f"i{i:062}", "TTL", "1h")
-        if len(p) == 10000:  # The library reads no reply while it sends, and the server does not buffer them all.
-            p.execute()
-    p.execute()
+    send_in_batches(s, (("REGISTER", f"svc{i % 50:059}", "10.0.0.1", 1 + i // 50, "ID", f"i{i:062}", "TTL", "1h")
+                        for i in range(n)))
     state = {}
     with connect(s, receive_buffer=4096) as c:
         c.send("WATCH")
-        p = s.redis().pipeline(transaction=False)
-        for i in range(0, n, 7):
-            p.execute_command("DEREGISTER", f"svc{i % 50:059}", f"i{i:062}")
-        p.execute_command("REGISTER", "late", "10.0.0.1", 80, "ID", "x")
-        p.execute()
+        send_in_batches(s, (("DEREGISTER", f"svc{i % 50:059}", f"i{i:062}") for i in range(0, n, 7)))
+        s.call("REGISTER", "late", "10.0.0.1", 80, "ID", "x")
         assert c.read() == "OK"
         frames, live = until_live(c)
         for f in frames:
