@@ -101,14 +101,19 @@ print_replaced_servers() {
     done
 }
 
+# systemd-resolved forgets those of a static resolv.conf once it has a global server, but the clients still add them.
+list_search_domains() {
+    grep -hs '^search[[:blank:]]' "$resolv_conf" /run/systemd/resolve/resolv.conf |
+        awk '{ for (i = 2; i <= NF && $i ~ /^[A-Za-z0-9_.-]+$/; i++) print tolower($i) }' | sed 's/\.$//' | sort -u
+}
+
 # Prints a routing domain for each served domain that a search domain may follow. Otherwise such a name would go to the
 # link that has the search domain, and not to the local resolver, which denies it.
 print_search_routes() { # SERVED_DOMAIN...
-    local list search served
-    list=$(sed -n 's/^search //p' /run/systemd/resolve/resolv.conf 2>/dev/null) || :
-    for search in $list; do
+    local search served
+    for search in $(list_search_domains); do
         for served in "${@,,}"; do
-            [[ $search == . || ! $served =~ \.(local|internal|consul)$ ]] || echo "~$served.${search,,}"
+            [[ ! $served =~ \.(local|internal|consul)$ ]] || echo "~$served.$search"
         done
     done
 }

@@ -131,6 +131,17 @@ def test_a_new_search_domain_does_not_reload_systemd_resolved(site):
     assert site.resolves(f"{WEB}.lab.corp.example.") and site.complaints() == ""
 
 
+def test_the_search_domains_of_a_static_file_are_routed_once(site):
+    site.start_resolved(link=f"DNS={ROUTER}\nDomains=~corp.example\nDNSDefaultRoute=yes")
+    site.write(RESOLV_CONF, "search\tCorp.Example. . # the office\nnameserver 127.0.0.53\n")
+    site.host.run(ENABLE)
+    assert site.host.attempt(ENABLE).stderr == "Nothing has changed.\n"
+
+    site.host.run("systemctl restart systemd-resolved")
+    set_wildcard(site, f"A {WILDCARD}")
+    assert site.resolves(f"{SUFFIXED}.") and site.complaints() == ""
+
+
 def test_a_global_search_domain_stays_if_the_server_forwards_it(site):
     site.start_server(f"[forward corp.example]\nupstreams = {ROUTER}\n")
     site.start_resolved("Domains=corp.example")
