@@ -109,10 +109,10 @@ add_last_heard() { # HEARD_HOSTS
         }' <(echo "$1") -
 }
 
-# Prints NAME CLIENT VERSION RESOLVER for each agent with a host's token. A server of release 2.0 knows of none.
+# Prints NAME CLIENT VERSION RESOLVER HOST_NAME for each agent with a host's token.
 list_agents() {
     as_admin hosts --json 2>/dev/null | jq -r '.[] | select(.token | startswith("host-"))
-        | "\(.token | ltrimstr("host-") | split(".")[0]) \(.client) \(.version // "-") \(.resolver)"' || :
+        | "\(.token | ltrimstr("host-") | split(".")[0]) \(.client) \(.version // "-") \(.resolver) \(.name)"' || :
 }
 
 # Prints NAME VERSION for each node that responds.

@@ -102,24 +102,30 @@ load_backup() {
 
 list_starting_services() { as_admin ls --json | jq -r '[.[] | select(.states.starting) | .name] | join(" ")'; }
 
-# Prints the application hosts that have leased instances in the backup.
+# Prints INVITATION/HOST_NAME for the application hosts that have leased instances in the backup. Several hosts may
+# share an invitation. HOST_NAME is empty unless an agent has given one that can identify its host.
 list_leasing_hosts() {
-    jq -r "$jq_authors"'.services[] | select(.lease) | token // empty' "$restoring" |
-        sed -n 's/^host-\([^.]*\).*/\1/p' | sort -u |
-        grep -vxF -f <(list_hosts | awk '$2 == "server" { print $1 }') || :
+    jq -r "$jq_authors"'.services[] | select(.lease) | "\(token)/\(.host_name // "" | ascii_downcase)"' "$restoring" |
+        sed -n 's|/localhost$|/|; s|^host-\([^./]*\)[^/]*|\1|p' | sort -u |
+        grep -v -f <(list_hosts | awk '$2 == "server" { print "^" $1 "/" }') || :
 }
+
+# Prints both of those forms for each agent.
+list_returned_hosts() { list_agents | awk '{ print $1 "/"; print $1 "/" tolower($5) }'; }
+
+name_hosts() { sed 's|/$||; s|.*/||' <<<"$1" | sort -u | xargs; } # LINES of list_leasing_hosts
 
 # The restored leases of a host end unless its agent finds this server. The list of absent hosts only shrinks, which
 # bounds the wait.
 wait_for_hosts() {
     local absent awaited='' deadline
     absent=$(list_leasing_hosts)
-    while absent=$(grep -vxF -f <(list_agents | cut -d ' ' -f 1) <<<"$absent") && [ -n "$absent" ]; do
+    while absent=$(grep -vxF -f <(list_returned_hosts) <<<"$absent") && [ -n "$absent" ]; do
         if [ "$absent" != "$awaited" ]; then
             awaited=$absent deadline=$(($(uptime_s) + hold_hosts_s))
-            say "  Waiting up to $hold_hosts_s s for the agents of: ${absent//$'\n'/ }"
+            say "  Waiting up to $hold_hosts_s s for the agents of: $(name_hosts "$absent")"
         elif [ "$(uptime_s)" -ge "$deadline" ]; then
-            say "warning: the services of these hosts are out of DNS until their agents return: ${absent//$'\n'/ }"
+            say "warning: the services of these hosts are out of DNS until their agents return: $(name_hosts "$absent")"
             : >"$tmp/incomplete"
             return
         fi

@@ -114,6 +114,31 @@ def test_a_rebuild_at_a_new_address_waits_for_a_late_refresh(boot):
     assert "out of DNS" not in a.path("/run/init.log").read_text()
 
 
+@pytest.mark.costly
+@pytest.mark.seconds(120)
+def test_a_rebuild_waits_for_each_host_of_a_shared_invitation(boot):
+    def log():
+        return a.path("/run/init.log").read_text()
+
+    a, app, twin = boot("a", "app", "twin")
+    create_servers(a)
+    invitation = a.run("rollcall cluster invite --host app --write web").stdout
+    for host in app, twin:
+        host.run("rollcall cluster join", invitation)
+        serve(host, "web", 80)
+    wait_until(lambda: len(app.resolve(a, "web")) == 2)
+
+    a = reinstall(boot, a, *save(a))
+    change_address(a)
+    a.run(f"setsid bash -c '{RESTORE}; echo status $?' </dev/null &>/run/init.log &")
+    wait_until(lambda: "for the agents of: app twin\n" in log())
+    twin.run(f"rollcall cluster refresh {NEW_ADDRESS}")
+    wait_until(lambda: "for the agents of: app\n" in log())
+    app.run(f"rollcall cluster refresh {NEW_ADDRESS}")
+    wait_until(lambda: "status 0" in log())
+    assert len(app.resolve(a, "web")) == 2
+
+
 @pytest.mark.soak
 def test_a_rebuild_gives_up_on_a_host_that_does_not_return(boot):
     a, app = begin_rebuild_at_new_address(boot)
