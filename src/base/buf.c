@@ -98,6 +98,7 @@ void buf_printf(struct buf *b, const char *fmt, ...)
     int n = vsnprintf(end, room, fmt, args);
     if (n < 0) /* Our formats fail only if libc cannot allocate. */
         exit_out_of_memory();
+
     if (buf_reserve(b, (size_t)n) != NULL) {
         if ((size_t)n >= room)
             vsnprintf((char *)b->data + b->len, (size_t)n + 1, fmt, args_copy);

@@ -32,6 +32,7 @@ static struct fair_share *child_get(struct fair_queue *q, struct fair_share *par
             s->refs++;
             return s;
         }
+
     struct fair_share *s = xmalloc(sizeof(*s));
     *s = (struct fair_share){.parent = parent, .refs = 1, .is_admin = name == NULL};
     parent->refs++;

@@ -91,6 +91,7 @@ static void grow(struct map *m)
     size_t from = added - m->half;
     if (m->n_buckets == 2 * m->half)
         m->half = m->n_buckets;
+
     struct map_node **old_tail = &m->buckets[from];
     struct map_node **new_tail = &m->buckets[added];
     for (struct map_node *n = m->buckets[from]; n != NULL; n = n->next) {

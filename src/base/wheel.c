@@ -63,6 +63,7 @@ static void insert_entry(struct wheel *w, struct wheel_entry *e)
         list_push(&w->due, &e->link);
         return;
     }
+
     uint64_t differs = tick ^ w->tick;
     if (differs > FAR_MASK) {
         if (list_is_empty(&w->far))
@@ -72,6 +73,7 @@ static void insert_entry(struct wheel *w, struct wheel_entry *e)
         list_push(&w->far, &e->link);
         return;
     }
+
     size_t level = (size_t)(63 - __builtin_clzll(differs)) / LEVEL_BITS;
     size_t slot = (tick >> (level * LEVEL_BITS)) & (WHEEL_SLOTS - 1);
     w->used[level][slot / 64] |= UINT64_C(1) << (slot % 64);

@@ -67,7 +67,6 @@ int child_start(struct child *c, char **argv)
     pid_t pid = fork();
     if (pid == 0)
         exec_child(argv, report[1], parent);
-
     int error = pid < 0 ? errno : 0;
     close(report[1]);
     if (pid > 0)

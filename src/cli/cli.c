@@ -140,7 +140,6 @@ static int call_with_retries(struct cli *cli, struct client *c, const char *cons
         reply_fini(&unconfirmed);
         return rc;
     }
-
     if (rc == 0)
         reply_fini(out);
     *out = unconfirmed;

@@ -129,13 +129,12 @@ int registration_set_endpoint(const struct cli *cli, struct registration *r, con
         bool is_only_port = has_port && r->endpoint.address[0] == '\0';
         r->address = is_only_port ? NULL : r->endpoint.address;
     }
-
     r->has_default_address = r->address == NULL;
+
     if (r->port != NULL) {
         split_protocol(r);
         return CLI_OK;
     }
-
     if (address != NULL && strchr(address, '/') != NULL)
         return cli_usage(cli, "invalid address \"%s\": expected ADDRESS:PORT, such as 10.0.0.5:8080 or :53/udp",
                          address);

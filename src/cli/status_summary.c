@@ -84,11 +84,13 @@ static void write_server(struct summary *s, const struct cli *cli)
     buf_printf(&s->line, "%s (from %s)", cli->client.server,
                client_settings_server_origin(&cli->settings, &cli->client));
     end_line(s);
+
     begin_line(s, "version");
     put_field(s, "", "rollcall_version");
     buf_printf(&s->line, ", up %s",
                duration_format_approx(server_info_number(s->info, "uptime_in_seconds") * 1000, uptime));
     end_line(s);
+
     begin_line(s, "mode");
     if (server_info_cluster(s->info) == NULL) {
         put_field(s, "standalone, store: ", "store");

@@ -211,6 +211,7 @@ static int attempt_continue(struct attempt *a, struct tls *tls, struct err *e)
 {
     if (a->tls != NULL)
         return attempt_handshake(a, e);
+
     const int one = 1;
     int failure = 0;
     socklen_t size = sizeof(failure);
@@ -221,6 +222,7 @@ static int attempt_continue(struct attempt *a, struct tls *tls, struct err *e)
     }
     if (a->checks_listener && a->address != NULL && own_server_check_listener(a->address, e) != 0)
         return ERR_IO; /* The listener has changed since the first check. */
+
     (void)setsockopt(a->socket->fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
     if (tls == NULL || a->to.host[0] == '\0')
         return 0;
@@ -580,6 +582,7 @@ int client_open_transport(struct client *c, struct err *e)
         if (tls_new(&files, &tls, &cause) != 0)
             return err_set(e, ERR_BADARG, "cannot read the CA file %s", cause.text);
     }
+
     int rc = open_any(c, tls, &cause);
     tls_free(tls);
     if (rc == ERR_BADARG)
@@ -589,6 +592,7 @@ int client_open_transport(struct client *c, struct err *e)
                        c->options->server_file, cause.text);
     if (rc != 0)
         return err_set(e, rc, "cannot reach rollcalld at %s: %s", c->options->server, cause.text);
+
     set_reset_on_close(c->fd, true);
     reply_source_init(&c->source, source_read, c);
     return 0;
@@ -751,6 +755,7 @@ static bool probe_route(const char *server, struct route *out)
     struct client probe = {.fd = client_connect(to.host, to.port, ROUTE_PROBE_MS, NULL)};
     if (probe.fd < 0)
         return false;
+
     char remote[CLIENT_ADDRESS_MAX];
     struct tcp_info info = {0};
     socklen_t size = sizeof(info);

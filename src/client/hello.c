@@ -33,7 +33,6 @@ int hello_check(const struct reply *hello, const char *server, struct err *e)
                        "rollcalld at %s speaks protocol version %lld, but this client speaks version %d; use the "
                        "client of rollcall %.32s",
                        server, (long long)version, PROTOCOL_VERSION, reply_field_text(hello, "version", "?"));
-
     if (is_too_old(hello))
         return err_set(e, ERR_FORMAT,
                        "rollcalld at %s has version %.32s, but this client needs " FEATURE_RELEASE_OLDEST

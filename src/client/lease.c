@@ -68,6 +68,7 @@ struct lease_plan lease_plan(struct lease *l, bool is_renewal)
     bool is_due = is_renewal || l->goal != l->planned_goal;
     if (l->goal != LEASE_SERVED && !(is_due && l->may_be_on_server))
         return plan;
+
     switch (l->goal) {
     case LEASE_IDLE:
         break;
@@ -87,6 +88,7 @@ struct lease_plan lease_plan(struct lease *l, bool is_renewal)
         add(&plan, l->goal == LEASE_CRASHED ? SEND_DEREGISTER_CRASHED : SEND_DEREGISTER);
         break;
     }
+
     if (plan.n > 0) {
         l->planned_goal = l->goal;
         l->has_failed = l->has_new_reports = false;
@@ -112,6 +114,7 @@ static enum lease_outcome on_error(struct lease *l, enum lease_request request, 
         l->may_be_on_server = request == SEND_RENEW && l->goal == LEASE_DRAINED;
         return OUTCOME_IGNORED;
     }
+
     if (request == SEND_RENEW && reply_is_error(reply, LEASE_OUTAGE))
         l->was_in_outage = true; /* Unlike REGISTER, RENEW waits neither in a busy server's queue nor for etcd. */
     else if (request == SEND_REGISTER || request == SEND_RENEW)

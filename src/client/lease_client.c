@@ -333,7 +333,6 @@ int lease_client_sync(struct lease_client *c, struct err *e)
 
     limit_timeout(c);
     int rc = run_round(&r, is_renewal, e);
-
     bool was_prompt = clock_mono_ms() - started_ms < c->renew_ms / 2;
     if (rc == ERR_IO)
         c->n_unanswered++;
@@ -456,6 +455,7 @@ int lease_client_sync_now(struct lease_client *c, struct err *e)
         int rc = c->client.fd < 0 ? lease_client_open(c, e) : 0;
         if (rc != 0)
             return rc;
+
         c->client.is_overloaded = false;
         uint64_t timeout_at_ms = clock_mono_ms() + c->options.timeout_ms;
         c->due_ms = 0;

@@ -174,6 +174,7 @@ static int read_list(struct reply_source *s, struct reply *out, unsigned depth, 
         return rc;
     if (count > REPLY_ITEMS_MAX / items_per_entry || depth == REPLY_DEPTH_MAX)
         return err_set(e, ERR_LIMIT, "the reply is too large");
+
     size_t n_items = (size_t)(count * items_per_entry);
     out->type = REPLY_LIST;
     while (out->n < n_items) {

@@ -280,6 +280,7 @@ bool cluster_receive(struct cluster *c, const struct proxy_request *q)
         }
         return accepts_ping(c, q->from);
     }
+
     const struct node *from = node_find_or_recall(c->membership, q->from);
     if (from == NULL || c->health == NULL)
         return true;

@@ -36,6 +36,7 @@ static void on_status(void *arg, int code, const char *reason, const struct etcd
         m->current = 0;
         return;
     }
+
     if (code == 0) {
         record_status(m, status);
     } else {
@@ -44,6 +45,7 @@ static void on_status(void *arg, int code, const char *reason, const struct etcd
     }
     if (status != NULL)
         CSTR_COPY(member->endpoint, status->endpoint);
+
     m->n = MAX(m->n, m->current + 1);
     m->current = (m->current + 1) % ETCD_MEMBERS_MAX;
     context_wake(m->ctx);

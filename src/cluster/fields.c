@@ -34,6 +34,7 @@ void fields_format(const struct record_field *rows, size_t n, const void *from, 
             memcpy(&text, member, sizeof(text));
         if (text == NULL && number == 0)
             continue;
+
         buf_puts(out, rows[i].name);
         buf_putc(out, ' ');
         if (rows[i].is_number)

@@ -122,6 +122,7 @@ static int apply_registry(struct server *s, const struct inputs *in)
     struct service_section *sections = xcalloc(c->n_services, sizeof(*sections));
     for (size_t i = 0; i < c->n_services; i++)
         sections[i] = (struct service_section){.name = c->services[i].name, .policy = c->services[i].policy};
+
     effects_init(&x);
     int rc = registry_configure(s->registry, &options, &c->dns.policy, sections, c->n_services, t->now_ms, &x);
     if (rc == 0) {

@@ -129,6 +129,7 @@ static void load_line(struct crashes *c, char *line)
         return;
     if (strcmp(version, PACKAGE_VERSION) != 0 || strlen(service) > SERVICE_NAME_MAX)
         return;
+
     struct crash_record *r = find_record(c, service);
     if (r == NULL) {
         if (c->n == CRASH_RECORDS_MAX)
@@ -249,6 +250,7 @@ void crashes_start(struct server *s)
         snprintf(c->path, sizeof(c->path), "%s/crashes-%s", directory, s->node.name);
     else
         snprintf(c->path, sizeof(c->path), "%s/crashes", directory);
+
     load(c);
     save(c); /* Drops any damage, which could swallow the handler's line. */
     for (const struct crash_record *r = c->records; r < c->records + c->n; r++) {
@@ -258,6 +260,7 @@ void crashes_start(struct server *s)
         log_event(LOG_LEVEL_ERROR, "service_withheld", "service", r->service, "reason",
                   "publishing it has crashed this server twice in a row", "remedy", REMEDY, NULL);
     }
+
     c->control_thread = pthread_self();
     watch_faults(s);
 }

@@ -117,6 +117,7 @@ static int splice_page(FILE *page, struct buf *text)
         if (write_text(text) != 0)
             return 1;
     }
+
     if (!has_block || inside != NULL)
         return 1;
     return fflush(stdout) != 0;

@@ -36,9 +36,11 @@ static int load_tokens(struct config *c, struct access_tokens **out, struct err 
     int rc = password_load(c->registry.password_file, "password_file", &password, e);
     if (rc == 0 && from.path != NULL)
         rc = secret_load(from.path, "tokens", TOKEN_FILE_MAX, &text, &from.len, e);
+
     c->access.tokens_hash = digest_of_lines(text);
     if (password != NULL) /* It may start with a #. */
         c->access.password_hash = hash_text(password, 0);
+
     from.text = text;
     from.password = password;
     bool has_access_control = text != NULL || password != NULL || from.anonymous != NULL;
@@ -46,6 +48,7 @@ static int load_tokens(struct config *c, struct access_tokens **out, struct err 
     has_access_control |= shared_decides(c, &access_section, "anonymous");
     if (rc == 0 && has_access_control)
         rc = access_tokens_new(&from, out, e);
+
     secret_free(text);
     secret_free(password);
     return rc;

@@ -267,11 +267,13 @@ int main(int argc, char **argv)
     log_open_stderr();
     ev_set_allocator(xrealloc_or_free);
     tls_count_memory();
+
     if (options_parse(argc, argv, &o, &e) != 0) {
         report_failure(&e);
         options_fini(&o);
         return EXIT_USAGE;
     }
+
     switch (o.action) {
     case OPTIONS_HELP:
         options_help(stdout);
@@ -292,6 +294,7 @@ int main(int argc, char **argv)
         status = test_or_run(&o);
         break;
     }
+
     options_fini(&o);
     return status;
 }

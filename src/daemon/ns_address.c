@@ -147,6 +147,7 @@ void ns_address_choose(const char *own_offer, const struct node_list *nodes, str
         add_addresses(own_offer, out);
         return;
     }
+
     char best = own_offer[0];
     for (const struct node_info *node = nodes->self->next; node != NULL; node = node->next)
         if (node->is_live && node->ns_offer[0] != '\0')
@@ -162,6 +163,7 @@ void ns_address_choose(const char *own_offer, const struct node_list *nodes, str
         if (offer[0] == best)
             consider(chosen, (struct candidate){order, offer});
     }
+
     for (size_t i = 0; i < SERVERS_MAX && chosen[i].addresses != NULL; i++)
         add_addresses(chosen[i].addresses, out);
 }

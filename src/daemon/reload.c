@@ -80,6 +80,7 @@ int server_reload(struct server *s, struct err *e)
     sd_notify_reloading();
     s->shared.may_differ = true; /* The files may now suit shared settings that this node has failed to apply. */
     server_shared_update(s);
+
     int rc = server_read_and_apply(s, e);
     s->file_alert.has_failed_reload = rc != 0;
     if (rc == 0) {
@@ -87,9 +88,11 @@ int server_reload(struct server *s, struct err *e)
         s->pending_reloads++; /* server_reload_tick reports it. */
         return 0;
     }
+
     s->failed_reloads++;
     log_event(LOG_LEVEL_ERROR, "reload_failed", "reason", e->text, "impact",
               "the previous configuration remains in effect", NULL);
+
     char state[ERR_TEXT_MAX + 32];
     int first_line_len = (int)strcspn(e->text, "\n");
     snprintf(state, sizeof(state), "READY=1\nSTATUS=Reload failed: %.*s", first_line_len, e->text);

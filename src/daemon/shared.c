@@ -157,6 +157,7 @@ static int apply_published(struct server *s, struct shared_version *version, str
     int rc = read_published(s, &next, version, e);
     if (rc != 0)
         return rc;
+
     s->source.shared = ini_of(next);
     rc = server_read_and_apply(s, e);
     if (rc != 0) {
@@ -164,9 +165,11 @@ static int apply_published(struct server *s, struct shared_version *version, str
         shared_text_free(next);
         return rc;
     }
+
     if (version->time_us < applied_version(&s->shared).time_us)
         log_event(LOG_LEVEL_WARN, "shared_settings_rolled_back", "version", LOG_NUM(version->number), "impact",
                   "the store has older settings than this node had; review `rollcall config show`", NULL);
+
     shared_text_log_ignored(next);
     shared_text_free(s->shared.applied);
     s->shared.applied = next;
@@ -351,6 +354,7 @@ static int propose(struct server *s, const struct shared_request *q, struct prop
     int rc = read_published(s, &p->published, &p->version, e);
     if (rc == ERR_NOMEM) /* Settings that are invalid must remain replaceable. */
         return rc;
+
     rc = shared_read(s->source.schema, &q->layer, &p->ini, e);
     if (rc == 0 && shared_is_empty(p->ini) && !q->is_forced) /* as from a failed command in a pipeline */
         rc = err_set(e, ERR_BADARG, "%s has no settings; use --force to remove all shared settings", q->layer.label);

@@ -78,6 +78,7 @@ int server_store_salvage(const struct config *c, struct err *e)
         if (rc != 0)
             return rc;
     }
+
     char *path = store_path(c);
     bool was_damaged = false;
     int rc = sqlite_database_repair(path, &was_damaged, e);
@@ -267,6 +268,7 @@ int server_store_load(struct server *s, struct err *e)
     uint64_t begin_ms = clock_mono_ms();
     if (s->store_vtable->is_shared)
         return 0; /* The contents of a shared store arrive later, as store updates. */
+
     int rc;
     if (s->upgrade_in.saved_path[0] != '\0')
         rc = load_saved(s, &r, e);
@@ -274,6 +276,7 @@ int server_store_load(struct server *s, struct err *e)
         rc = s->store_vtable->load(s->store, restore_one, &r, e);
     if (rc != 0)
         return rc;
+
     if (s->upgrade_in.fd >= 0 && s->upgrade_in.leases_fd >= 0)
         server_leases_read(s, s->upgrade_in.leases_fd);
     if (r.instances + r.blocked > 0) {

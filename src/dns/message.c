@@ -136,6 +136,7 @@ int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *r
         return ERR_NOMEM;
     if (status != LDNS_STATUS_OK)
         return ERR_BADARG;
+
     message_status(p, reason, rcode);
     write_header(p, rcode, out);
     if (ldns_pkt_edns(p))
@@ -147,6 +148,7 @@ int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *r
                        write_section("ANSWER", ldns_pkt_answer(p), out) &&
                        write_section("AUTHORITY", ldns_pkt_authority(p), out) &&
                        write_section("ADDITIONAL", ldns_pkt_additional(p), out);
+
     ldns_pkt_free(p);
     return is_complete ? 0 : ERR_NOMEM;
 }
@@ -256,7 +258,6 @@ void message_summary(const uint8_t *wire, size_t len, struct writer *w)
     char name[DNS_NAME_TEXT_MAX];
     name[0] = '\0';
     char rcode[MESSAGE_RCODE_MAX];
-
     struct wire_reader r = wire_reader(wire + DNS_HEADER_LEN, len - DNS_HEADER_LEN);
     size_t name_len = dns_name_len(r.at, len - DNS_HEADER_LEN);
     const uint8_t *question = NULL;

@@ -116,6 +116,7 @@ static bool read_question(struct parsed_query *q, const uint8_t *packet, size_t 
     }
     if (at > last || at - DNS_HEADER_LEN >= DNS_NAME_MAX)
         return false;
+
     at++;
     q->type = wire_get16(packet + at);
     q->class = wire_get16(packet + at + 2);

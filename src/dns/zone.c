@@ -184,6 +184,7 @@ static int read_record(struct zone_parser *parser, const char *text)
         skip_record(parser);
         return 0;
     }
+
     rc = check_owner_name(parser, record.type);
     if (rc != 0)
         return rc;

@@ -55,7 +55,6 @@ int zone_name_parse(const struct zone_word *w, const struct dns_name *origin, st
         text[len++] = bare.at[i];
     }
     text[len] = '\0';
-
     if (dns_name_parse(text, &name, e) != 0)
         return ERR_FORMAT;
 
@@ -382,6 +381,7 @@ static int read_params(struct rdata_parser *p)
         if (zone_word_is(&param.key, "mandatory"))
             n_mandatory += count_list_items(param.value);
     } while (next_word(p));
+
     size_t start = p->out->len;
     int rc = append_converted(p, LDNS_RDF_TYPE_SVCPARAMS);
     /* ldns removes duplicates from the list. In wire format it is the first parameter: its key, its length, and then

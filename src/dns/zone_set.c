@@ -158,6 +158,7 @@ static void sort_and_deduplicate(struct zone_records *r)
     if (r->n == 0)
         return;
     qsort(r->items, r->n, sizeof(r->items[0]), by_set_and_rdata);
+
     size_t n_unique = 1;
     for (size_t i = 1; i < r->n; i++) {
         struct zone_record *last = &r->items[n_unique - 1];
@@ -169,6 +170,7 @@ static void sort_and_deduplicate(struct zone_records *r)
             r->items[n_unique++] = *record;
     }
     r->n = n_unique;
+
     for (size_t from = 0, end; from < r->n; from = end) {
         end = set_end(r, from);
         qsort(r->items + from, end - from, sizeof(r->items[0]), by_order);

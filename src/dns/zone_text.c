@@ -69,6 +69,7 @@ static int take_quoted(struct zone_text *t)
     if (r->len > 0 && r->data[r->len - 1] != ' ' && r->data[r->len - 1] != '=')
         buf_putc(&t->record, ' ');
     buf_putc(&t->record, *t->at++);
+
     while (peek(t) != '"') {
         if (peek(t) == '\n')
             return syntax_error(t, t->line, "a quoted string is not closed on its line");
@@ -80,6 +81,7 @@ static int take_quoted(struct zone_text *t)
             buf_putc(&t->record, *t->at++);
         }
     }
+
     buf_putc(&t->record, *t->at++);
     buf_putc(&t->record, ' ');
     return 0;
@@ -160,6 +162,7 @@ int zone_text_next(struct zone_text *t)
         if (check_bytes(t) != 0)
             return ERR_FORMAT;
     }
+
     while (t->at < t->end) {
         buf_reset(&t->record);
         t->record_line = t->line;
@@ -240,7 +243,6 @@ int zone_word_ttl(const struct zone_word *w, uint32_t *ttl_s)
             unit_s = ttl_unit_s(w->at[i]);
             i++;
         }
-
         total += n * unit_s;
         if (unit_s == 0 || total > UINT32_MAX)
             return ERR_BADARG;

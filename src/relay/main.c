@@ -113,6 +113,7 @@ static void serve(struct pollfd *sockets, size_t n)
     (void)poll(sockets, n, -1);
     for (size_t i = 0; i < n; i++)
         firsts[i] = peek(sockets[i].fd);
+
     bool has_resolver = access(RESOLVER_ROUTES, F_OK) == 0;
     for (unsigned ms = 0; has_resolver && ms < PATIENCE_MS; ms += SAMPLE_MS) {
         usleep(SAMPLE_MS * 1000);
@@ -120,6 +121,7 @@ static void serve(struct pollfd *sockets, size_t n)
             if (firsts[i] != 0 && peek(sockets[i].fd) != firsts[i])
                 firsts[i] = 0;
     }
+
     for (size_t i = 0; i < n; i++) {
         if (firsts[i] == 0)
             continue;

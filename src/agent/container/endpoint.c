@@ -444,11 +444,13 @@ static int choose_on_own_network(const json_t *provider, const struct labels *l,
         return err_set(e, ERR_BADARG,
                        "the container has neither an address nor a port that other hosts can reach; "
                        "connect it to a network, or publish its port on more than loopback");
+
     bool is_requested = l->address != NULL || l->network != NULL;
     if (!is_requested && is_unroutable(provider, network, agent)) {
         use_routable_network(provider, agent, ep, warnings);
         return 0;
     }
+
     if (!is_only_on_loopback(provider, ep->inner))
         return 0;
     bool is_intended = is_requested || agent->is_host_unknown;

@@ -57,9 +57,11 @@ static void advise(struct advice *a, char *setting)
     const char *name = ascii_after_prefix(setting, "SERVICE_");
     if (name == NULL || a->n_warnings == WARNINGS_MAX)
         return;
+
     uint64_t port = 0;
     if (number_scan(&name, UINT16_MAX, &port) && *name == '_')
         name++;
+
     for (const struct equivalent *row = equivalents; row < equivalents + ARRAY_LEN(equivalents); row++) {
         const char *value = ascii_after_prefix(name, row->name);
         if (value == NULL || *value == '\0')

@@ -97,7 +97,6 @@ static int choose_script_user(struct checker *c, const struct agent_options *o, 
         c->script_refusal = "there is no user " SCRIPT_USER_DEFAULT "; set --script-user";
         return 0;
     }
-
     if (pw == NULL)
         return err_set(e, ERR_BADARG, "--script-user: unknown user \"%.64s\"", o->script_user);
 

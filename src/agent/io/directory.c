@@ -244,7 +244,6 @@ static int load(struct directory *d, struct agent_file *file, const char *dir, c
     bool is_parsed = rc == 0;
     if (is_parsed)
         rc = verify_commands(d, dir, f, &content, e);
-
     if (rc == 0) {
         set_refused(file, (struct service_file){.n = 0});
         log_warnings(&warnings);

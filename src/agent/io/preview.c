@@ -92,6 +92,7 @@ void preview_write(struct manifest *m, bool is_json, struct buf *out)
         buf_puts(out, m->n > 0 ? "\n]\n" : "]\n");
         return;
     }
+
     if (m->n == 0) {
         buf_puts(out, "The agent would register nothing.\n");
         return;

@@ -224,7 +224,6 @@ static int report_host(struct uplink *u, struct err *e)
     const char *const argv[] = {"HOSTINFO",      u->leases.manifest->suffix, u->options.host_name, address,
                                 PACKAGE_VERSION, lookup_state_name(lookup),  "INVALIDFILE"};
     bool has_flag = has_invalid_file && client_may_use(c, FEATURE_INVALID_FILE);
-
     struct reply r;
     int rc = client_call(c, argv, has_flag ? ARRAY_LEN(argv) : ARRAY_LEN(argv) - 1, &r, e);
     if (rc != 0)
@@ -417,7 +416,6 @@ int uplink_start(const struct uplink_options *o, struct uplink **out, struct err
     u->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     u->stop_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     u->server->options.interrupt_fd = u->stop_fd;
-
     int error;
     if (u->wake_fd < 0 || u->stop_fd < 0)
         error = errno;

@@ -248,7 +248,6 @@ static void write_instance(struct explanation *x, const struct instance *i)
         .source = registry_source(x->context->registry, i, source),
         .is_exact = is_about(change, i) && change->old_state != i->verdict.state,
     };
-
     if (alert != NULL && alert_kind_is_failure(alert->kind))
         row.since_us = alert->wall_us;
     else if (change != NULL)
@@ -768,6 +767,7 @@ int explain_name(const struct render_context *context, const char *text, const c
     if (dns_name_parse(text, &name, e) != 0)
         return ERR_BADARG;
     dns_name_fold_exact(&name);
+
     struct explanation x = {.context = context, .w = w};
     publish_strip_own_subdomain(context->publisher, &name);
     look_up(&x, text, &name);

@@ -328,7 +328,6 @@ bool http_call_begin(struct http_call *call, struct http_server *server, struct 
     access_note_request(&call->access, call->server->time->mono_ms);
     if (!is_allowed)
         return false;
-
     if (http_origin_reject(call))
         return false;
     if (call->is_consul) {

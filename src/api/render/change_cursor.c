@@ -125,6 +125,7 @@ bool change_cursor_pump(struct change_cursor *c, const struct render_context *co
         step_snapshot(c, context, sink);
         budget.n_steps++;
     }
+
     while ((change = changelog_after(context->changelog, c->revision)) != NULL) {
         if (is_exhausted(&budget))
             return false;
@@ -135,6 +136,7 @@ bool change_cursor_pump(struct change_cursor *c, const struct render_context *co
     }
     if (registry_revision(context->registry) > c->revision)
         c->revision = registry_revision(context->registry); /* The last revisions changed no instance. */
+
     if (c->phase == CHANGE_PHASE_CATCHING_UP)
         sink->live(sink->arg, c->revision);
     c->phase = CHANGE_PHASE_LIVE;

@@ -193,12 +193,14 @@ static void write_membership(struct writer *w, const struct render_context *cont
         writer_text(w, "finding", finding_rules[i->verdict.finding].name);
         writer_text(w, "finding_text", finding_rules[i->verdict.finding].text);
     }
+
     writer_number(w, "srv_weight", instance_srv_weight(i));
     const char *stated_name = publish_stated_name(context->publisher, i);
     if (stated_name != NULL)
         writer_text(w, "stated_name", stated_name);
     if (publish_is_name_of_host(context->publisher, i->service, i->spec->id))
         writer_bool(w, "name_taken", true);
+
     writer_open_map(w, "records");
     for (size_t name = 0; name < listed_count(i->spec); name++) {
         if (!listed_label(i->spec, name, label))

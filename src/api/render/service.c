@@ -145,10 +145,12 @@ void render_virtual(struct writer *w, const struct render_context *context, cons
     writer_text(w, "address", ip_endpoint_text(&v->at, text));
     writer_number(w, "unusable", targets.n_unusable);
     writer_number(w, "holders", targets.n_tag_holders);
+
     writer_open_array(w, "demoted");
     for (size_t i = 0; i < targets.n_demoted; i++)
         writer_text(w, NULL, ip_endpoint_text(&targets.demoted[i], text));
     writer_close_array(w);
+
     writer_open_array(w, "targets");
     for (size_t i = 0; i < targets.n; i++) {
         writer_open_map(w, NULL);

@@ -117,6 +117,7 @@ enum command_outcome command_hello(struct command_call *call)
             return command_bad_arg(call, i, "AUTH default <token> or SETNAME <name>");
         }
     }
+
     if (secret != NULL) {
         if (!authenticate(call, user, secret))
             return COMMAND_REPLIED;
@@ -124,6 +125,7 @@ enum command_outcome command_hello(struct command_call *call)
     const struct access_client *client = &call->client->access;
     if (!access_allows(client, RIGHT_ANY, NULL) && !access_may_create_first(client, call->server->tokens))
         return command_fail_auth(call, "authentication required: send HELLO 3 AUTH default <token>");
+
     if (name != NULL) {
         if (!set_name(call, name))
             return COMMAND_REPLIED;

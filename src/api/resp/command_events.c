@@ -57,6 +57,7 @@ enum command_outcome command_queries(struct command_call *call)
             return command_bad_arg(call, i, "TOP, or CURSOR followed by the cursor of the previous reply");
         }
     }
+
     if (querylog_poll(s->querylog, &request, resp_backend_init(&backend, &call->reply), &e) != 0)
         return command_fail_err(call, &e);
     return COMMAND_REPLIED;

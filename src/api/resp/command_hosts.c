@@ -32,6 +32,7 @@ enum command_outcome command_hostinfo(struct command_call *call)
         return COMMAND_REPLIED;
     if (all == NULL)
         return command_fail(call, ERR_UNAVAILABLE, "this server keeps no reports of hosts");
+
     if (call->argc >= REPORT_ARGC) {
         struct host_report report = {.name = call->argv[2].text,
                                      .address = call->argv[3].text,

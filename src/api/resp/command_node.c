@@ -44,6 +44,7 @@ enum command_outcome command_node(struct command_call *call)
         call->client->auth_failures++;
         return command_fail(call, ERR_NOAUTH, "a node must present a certificate that [registry] tls_ca has signed");
     }
+
     const char *name = call->argv[2].text;
     token = cluster->token_of(cluster->arg, name);
     if (!cluster->knows_token(cluster->arg, call->argv[3].text)) {
@@ -55,6 +56,7 @@ enum command_outcome command_node(struct command_call *call)
     }
     if (token == NULL)
         return command_fail(call, ERR_UNAVAILABLE, "unknown cluster node \"%.60s\"", name);
+
     call->client->is_node = true;
     resp_text(&call->reply, token);
     return COMMAND_REPLIED;
@@ -115,11 +117,13 @@ static enum command_outcome run_proxied(struct command_call *call, uint64_t numb
     }
     call->argv += prefix_len;
     call->argc -= prefix_len;
+
     const struct command *cmd = proxied_command(call);
     if (cmd == NULL)
         return command_fail(call, ERR_BADARG, "only RENEW and REPORT can be proxied with PEER");
     if (cmd->run(call) != COMMAND_EVENT)
         return COMMAND_REPLIED;
+
     call->event.is_proxied = true;
     call->event.actor = actor;
     call->event.request = number;

@@ -125,6 +125,7 @@ enum command_outcome command_list(struct command_call *call)
         n_args--;
     if (n_args == 0)
         return command_start_listing(call, listing_of_services(&context));
+
     if (n_args == 3)
         return command_bad_arg(call, 3, "CONSISTENT");
     if (n_args == 2) {
@@ -134,6 +135,7 @@ enum command_outcome command_list(struct command_call *call)
             return COMMAND_REPLIED;
         context.wants_secrets = true;
     }
+
     if (!command_check_readable(call, call->argv[1].text))
         return COMMAND_REPLIED;
     return command_start_listing(call, listing_of_instances(&context, call->argv[1].text));
@@ -231,11 +233,13 @@ enum command_outcome command_zone(struct command_call *call)
         return command_bad_arg(call, 2, "a cursor");
     if (cursor != 0 && cursor >> 32 != version)
         return command_fail(call, ERR_UNAVAILABLE, "the zone has changed while it was being read; try again");
+
     dns_name_fold_exact(&apex);
     size_t next = (uint32_t)cursor;
     struct buf records = {0};
     if (publish_static_text(p, &apex, &next, &records) != 0)
         return command_fail(call, ERR_BADARG, "this server has no domain \"%.120s\"", call->argv[1].text);
+
     struct resp_backend backend;
     struct writer *w = resp_backend_init(&backend, &call->reply);
     writer_open_map(w, NULL);

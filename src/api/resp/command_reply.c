@@ -21,6 +21,7 @@ void command_reply(enum event_type type, const struct effect *reply, struct resp
         resp_error(w, err_prefix(reply->u.reply.code), reply->u.reply.text);
         return;
     }
+
     switch (type) {
     case EVENT_RENEW:
         resp_int(w, seconds(reply->u.reply.lease_ms));

@@ -62,9 +62,9 @@ static enum command_outcome list(struct command_call *call)
     struct resp_backend backend;
     bool shows_hashes = call->argc == 3 && command_is(&call->argv[2], "HASHES");
     bool shows_usage = call->argc == 3 && command_is(&call->argv[2], "USAGE");
-
     if (call->argc > 2 && !shows_hashes && !shows_usage)
         return command_bad_arg(call, 2, "HASHES or USAGE, as the last argument");
+
     struct writer *w = resp_backend_init(&backend, &call->reply);
     writer_open_array(w, NULL);
     uint64_t cursor = 0;
@@ -76,6 +76,7 @@ static enum command_outcome list(struct command_call *call)
             write_usage(w, call->server, stored->name);
         writer_close_map(w);
     }
+
     size_t index = 0;
     struct configured_token configured;
     while (access_next_configured(call->server->tokens, &index, &configured)) {
@@ -293,6 +294,7 @@ enum command_outcome command_token(struct command_call *call)
         return authorize_write(call) ? grant(call) : COMMAND_REPLIED;
     if (is_form(call, "CLIENTS", 2, 2))
         return may_create_first || authorize_write(call) ? describe_clients(call) : COMMAND_REPLIED;
+
     if (!may_create_first && !command_authorize(call, RIGHT_ADMIN, NULL))
         return COMMAND_REPLIED;
     if (command_is(&call->argv[1], "LIST"))

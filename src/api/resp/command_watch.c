@@ -31,9 +31,11 @@ static bool parse_watch(struct command_call *call, struct watch_args *out)
     }
     if (out->is_events)
         n_args--;
+
     bool has_service = n_args == 1 || n_args == 3;
     if (has_service && !command_is(&call->argv[1], "*"))
         out->service = call->argv[1].text;
+
     out->has_from = n_args >= 2;
     if (!out->has_from)
         return true;

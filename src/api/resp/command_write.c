@@ -74,6 +74,7 @@ static bool register_parse(struct command_call *call, struct register_args *args
             (void)reply_unknown_option(call, i);
             return false;
         }
+
         const struct attribute *option = &attribute_table[id];
         size_t last = i + n_values_of(option);
         if (last >= call->argc) {
@@ -85,6 +86,7 @@ static bool register_parse(struct command_call *call, struct register_args *args
             (void)command_fail(call, ERR_BADARG, "argument %zu: %s is given twice", i, option->keyword);
             return false;
         }
+
         const char *key = option->type == ATTR_MAP ? call->argv[i + 1].text : NULL;
         const char *value = option->type == ATTR_FLAG ? ATTRIBUTE_FLAG_SET : call->argv[last].text;
         attribute_add(&args->in, &lists, id, key, value);
@@ -109,6 +111,7 @@ static bool parse_lease(struct command_call *call, struct register_args *args)
      * working instance of a client that does not renew. RENEW_TIMEOUT shows that it does. */
     if (ms == 0 && call->has_session_argument && args->in.renew_timeout != NULL)
         ms = o->lease_default_ms;
+
     if (ms == 0 && !o->allow_permanent) {
         (void)command_fail(call, ERR_BADARG, "TTL 0 (permanent) needs allow_permanent in the server's configuration");
         return false;
@@ -165,6 +168,7 @@ enum command_outcome command_register(struct command_call *call)
     args.in.keeper = keeper_of(call, &args.in, keeper);
     args.in.author = access_author(&call->client->access, args.in.author, author);
     args.in.credential = access_credential(&call->client->access);
+
     /* These would let a client aim checks at the loopback interface of another host, or pose as another client. */
     bool names_node = args.in.node != NULL && args.in.node[0] != '\0';
     bool names_origin = names_node || args.in.client != NULL;
@@ -172,6 +176,7 @@ enum command_outcome command_register(struct command_call *call)
         return COMMAND_REPLIED;
     if (names_external_node(&args.in) && !command_authorize(call, RIGHT_WRITE, NULL))
         return COMMAND_REPLIED;
+
     if (publish_spec_new(call->server->publisher, call->argv[1].text, &args.in, &spec, &e) != 0)
         return command_fail_err(call, &e);
     call->event = (struct event){.type = EVENT_REGISTER, .service = call->argv[1].text, .id = spec->id};
@@ -264,6 +269,7 @@ enum command_outcome command_deregister(struct command_call *call)
         call->event.u.deregister.ends_hold = true;
         return command_authorize(call, RIGHT_OPERATOR, NULL) ? COMMAND_EVENT : COMMAND_REPLIED;
     }
+
     bool has_crashed = argc > 3 && command_is(&call->argv[3], "CRASHED");
     if (has_crashed && argc > 4)
         return command_fail(call, ERR_BADARG, "argument 4: CRASHED takes no value");
@@ -279,6 +285,7 @@ enum command_outcome command_deregister(struct command_call *call)
             return command_fail(call, ERR_BADARG, "HOLD \"%.*s\" must be a duration of at most %s", QUOTED_MAX,
                                 call->argv[4].text, duration_format(hold_max_ms, max_text));
     }
+
     call->event.u.deregister.hold_ms = hold_ms;
     call->event.u.deregister.has_crashed = has_crashed;
     return COMMAND_EVENT;
@@ -341,10 +348,12 @@ enum command_outcome command_override(struct command_call *call)
 
     if (call->argc <= 2)
         return list_overrides(call);
+
     q.is_forced = call->argc >= FORCED_ARGS_MIN && command_is(&call->argv[call->argc - 1], "FORCE");
     /* No token's share limits a forced override, so it needs the right to write all services. */
     if (!command_authorize(call, RIGHT_WRITE, q.is_forced ? NULL : call->argv[1].text))
         return COMMAND_REPLIED;
+
     size_t argc = q.is_forced ? call->argc - 1 : call->argc;
     bool has_id = !is_service_override(call, argc);
     for (size_t i = has_id ? 3 : 2; i < argc; i++) {
@@ -359,6 +368,7 @@ enum command_outcome command_override(struct command_call *call)
             return command_bad_arg(call, i, "WEIGHT n, PRIORITY n or RESET, each at most once");
         }
     }
+
     init_event(call, EVENT_OVERRIDE);
     if (!has_id)
         call->event.id = NULL;

@@ -269,6 +269,7 @@ bool listing_pump(struct listing *l, struct resp_writer *out, size_t budget)
     if (!l->has_header)
         resp_array(out, l->remaining);
     l->has_header = true;
+
     size_t end_len = bytes->len + budget;
     while (l->remaining > 0 && !bytes->failed) {
         if (bytes->len >= end_len || n_skipped == SKIPS_MAX)

@@ -48,6 +48,7 @@ static int read_header(const char *data, size_t len, size_t *at, long *out)
             value = value * 10 + (data[i] - '0');
         else
             value = LENGTH_MAX;
+
     if (i == end) /* The digits reach the end of the input, or the size limit of a header. */
         return available < HEADER_MAX ? ERR_MORE : ERR_FORMAT;
     if (i == first_digit || data[i] != '\r')
@@ -56,6 +57,7 @@ static int read_header(const char *data, size_t len, size_t *at, long *out)
         return ERR_MORE;
     if (data[i + 1] != '\n')
         return ERR_FORMAT;
+
     *at = i + 2;
     *out = is_negative ? -value : value;
     return 0;
@@ -89,6 +91,7 @@ static int read_bulk(struct resp_progress *p, char *data, size_t len, size_t max
     }
     if (r != 0 || n < 0)
         return err_set(e, ERR_FORMAT, "framing: '$' must be followed by the argument length and CR LF");
+
     /* The 2 bytes after the string are its CR LF. */
     if ((size_t)n + 2 > max || *at > max - (size_t)n - 2)
         return too_long(max, e);
@@ -96,6 +99,7 @@ static int read_bulk(struct resp_progress *p, char *data, size_t len, size_t max
         p->need = *at + (size_t)n + 2;
         return ERR_MORE;
     }
+
     out->text = data + *at;
     out->len = (size_t)n;
     *at += (size_t)n + 2;
@@ -122,6 +126,7 @@ static int parse_array(struct resp_progress *p, char *data, size_t len, size_t m
     if (n > RESP_ARGS_MAX)
         return err_set(e, ERR_LIMIT, "too many arguments in the request: %ld, at most %d are allowed", n,
                        RESP_ARGS_MAX);
+
     for (long i = 0; i < n; i++) {
         r = read_bulk(p, data, len, max, &at, &rq->args[i], e);
         if (r != 0)
@@ -261,6 +266,7 @@ static int parse_line(struct resp_progress *p, char *data, size_t len, size_t ma
         p->need = len + 1;
         return ERR_MORE;
     }
+
     end = (size_t)(nl - data);
     if (end >= max)
         return too_long(max, e);

@@ -209,6 +209,7 @@ static void put_value(struct log_line *l, const char *value)
             return;
         l->is_truncated = false; /* The value does not fit. Write as much as possible in quotes. */
     }
+
     size_t len = strlen(value);
     char one[8];
     line_puts(l, "\"");

@@ -15,6 +15,7 @@ void quote_write(struct buf *out, const char *text)
         buf_puts(out, text);
         return;
     }
+
     buf_putc(out, '"');
     for (at = text; *at != '\0'; at++) {
         const char *special = strchr(escaped, *at);

@@ -48,6 +48,7 @@ static void write_tokens(const struct reply *tokens, struct buf *out)
             continue;
         buf_puts(out, n_written > 0 ? ",\n  " : ",\n \"tokens\": [\n  ");
         n_written++;
+
         struct json j = json_line(out);
         json_text(&j, "name", reply_field_text(token, "name", ""));
         json_text(&j, "hash", hash_of(token));

@@ -64,6 +64,7 @@ int cli_cmd_alerts(struct cli *cli, struct args *a)
         return cli_usage(cli, "expected a service, or dismiss");
     if (is_dismissal && a->n_operands == 1)
         return cli_usage(cli, "expected the service whose alerts to dismiss, or '*' for all");
+
     int at = is_dismissal ? 1 : 0;
     const char *service = "*";
     if (a->n_operands > at) {
@@ -72,6 +73,7 @@ int cli_cmd_alerts(struct cli *cli, struct args *a)
             return status;
         service = a->operands[at];
     }
+
     if (is_dismissal)
         return dismiss_alerts(cli, service, a->n_operands == 3 ? a->operands[2] : "*");
     return cli_print_list(cli, (const char *const[]){"ALERTS", "LIST", service}, 3, "no active alerts", write_table);

@@ -318,6 +318,7 @@ int cli_cmd_config(struct cli *cli, struct args *a)
     int status = cli_check_operands(cli, a, 1, 2);
     if (status != CLI_OK)
         return status;
+
     const char *verb = a->operands[0];
     bool has_apply_option = flags.is_dry_run || flags.is_forced;
     bool has_file = a->n_operands == 2;

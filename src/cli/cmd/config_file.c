@@ -85,6 +85,7 @@ static int append_line(struct file_filter *r, char *line, struct err *e)
         return 0;
     if (line[0] == '[')
         r->is_in_notifier = is_notifier_heading(line);
+
     char *value = value_of(line, "password_file");
     if (value == NULL)
         value = value_of(line, "secret_file");
@@ -92,6 +93,7 @@ static int append_line(struct file_filter *r, char *line, struct err *e)
         buf_puts(r->out, line);
         return 0;
     }
+
     buf_append(r->out, line, (size_t)(value - line));
     value = trim_value(value);
     bool is_encoded = ascii_has_prefix(value, SHARED_CONTENT_PREFIX);
@@ -125,6 +127,7 @@ int config_file_read(const char *path, struct buf *out, struct err *e)
     FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
     if (file == NULL)
         return err_set(e, ERR_IO, "cannot open %s: %s", path, strerror(errno));
+
     char *line = NULL;
     size_t cap = 0;
     int rc = 0;
@@ -136,6 +139,7 @@ int config_file_read(const char *path, struct buf *out, struct err *e)
     }
     if (rc == 0 && !feof(file))
         rc = err_set(e, ERR_IO, "cannot read %s: %s", path, strerror(errno));
+
     free(line);
     if (file != stdin)
         fclose(file);

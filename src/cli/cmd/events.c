@@ -91,6 +91,7 @@ static int print_recent(struct cli *cli, const struct events_request *request, s
     int status = cli_request(cli, argv, n, REPLY_LIST, &list);
     if (status != CLI_OK)
         return status;
+
     reply_trim_padding(&list);
     for (size_t i = 0; i < list.n && status == CLI_OK; i++)
         status = cli_print_reply(cli, &list.items[i], write_text);

@@ -283,6 +283,7 @@ static int export_once(struct export *x)
     client_close(&c);
     if (rc != 0)
         return cli_fail_err(&e);
+
     if (outcome == EXPORT_TOO_FEW)
         return CLI_TOO_FEW;
     if (outcome == EXPORT_WRITTEN)

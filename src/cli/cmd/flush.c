@@ -9,6 +9,7 @@ int cli_cmd_flush(struct cli *cli, struct args *a)
     int status = cli_check_operands(cli, a, 0, 1);
     if (status != CLI_OK)
         return status;
+
     const char *name = ".";
     if (a->n_operands > 0)
         name = a->operands[0];
@@ -17,6 +18,7 @@ int cli_cmd_flush(struct cli *cli, struct args *a)
     status = cli_request(cli, argv, 2, REPLY_NUMBER, &r);
     if (status != CLI_OK)
         return status;
+
     if (cli->is_json)
         printf("{\"removed\":%lld}\n", (long long)r.number);
     else

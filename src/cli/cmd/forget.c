@@ -9,11 +9,13 @@ int cli_cmd_forget(struct cli *cli, struct args *a)
     int status = cli_check_operands(cli, a, 1, 1);
     if (status != CLI_OK)
         return status;
+
     const char *const argv[] = {"FORGET", a->operands[0]};
     cli_connect_as_operator(cli);
     status = cli_request(cli, argv, 2, REPLY_NUMBER, &r);
     if (status != CLI_OK)
         return status;
+
     bool is_live = r.number != 0;
     if (cli->is_json)
         printf("{\"live\":%s}\n", is_live ? "true" : "false");

@@ -584,6 +584,7 @@ static int parse_request(struct cli *cli, struct args *a, struct ls_request *out
         if (cli_next_option(cli, a) != NULL)
             return cli_usage(cli, "give only one of --checks, --host and --overrides");
     }
+
     int status = cli_check_operands(cli, a, 0, out->kind == LS_SERVICES ? 1 : 0);
     if (status != CLI_OK)
         return status;
@@ -615,6 +616,7 @@ static void write_text(const struct cli *cli, const struct ls_request *request, 
         fprintf(stderr, "no instances of %s; see `rollcall explain %s`\n", request->operand, request->operand);
         return;
     }
+
     switch (request->kind) {
     case LS_SERVICES:
         if (list->n == 0)

@@ -112,6 +112,7 @@ static int check_order(const struct cli *cli, const struct args *a)
     }
     if (is_ordered || is_ambiguous || by_kind[OPERAND_SERVICE] == NULL)
         return CLI_OK;
+
     struct buf ordered = {0};
     for (size_t kind = 0; kind < N_OPERAND_KINDS; kind++)
         if (by_kind[kind] != NULL)

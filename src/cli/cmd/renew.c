@@ -13,10 +13,12 @@ int cli_cmd_renew(struct cli *cli, struct args *a)
         status = instance_find(cli, a->operands, a->n_operands, &instance);
     if (status != CLI_OK)
         return status;
+
     const char *const argv[] = {"RENEW", instance.service, instance.id};
     status = instance_request(cli, &instance, argv, 3, REPLY_NUMBER, &r);
     if (status != CLI_OK)
         return status;
+
     if (cli->is_json)
         printf("{\"lease_s\":%lld}\n", (long long)r.number);
     else if (r.number > 0)

@@ -153,10 +153,12 @@ static int compare_with_registry(struct restore *r, struct client *c)
     int rc = server_info_read(c, &info, &e);
     /* If the server reports no registry ID, assume a match, so that deregistered instances are not revived. */
     r->is_same_registry = info.registry_id[0] == '\0' || strcmp(info.registry_id, file->backup.registry) == 0;
+
     r->sorted = xcalloc(file->n, sizeof(struct service_file_item *));
     for (size_t i = 0; i < file->n; i++)
         r->sorted[i] = &file->items[i];
     qsort(r->sorted, file->n, sizeof(*r->sorted), compare);
+
     if (rc == 0)
         rc = catalog_read(c, NULL, 0, &reader, &e);
     if (rc == 0)
@@ -226,6 +228,7 @@ static void write_json(const struct restore *r, struct buf *out)
     buf_append(out, r->private.report.data, r->private.report.len);
     write_skipped_json(r, out);
     write_skipped_overrides_json(&r->skipped_overrides, out);
+
     struct json j = json_line(out);
     json_text(&j, "event", r->is_dry_run ? "checked" : "restored");
     json_text(&j, "file", g->label);
@@ -342,9 +345,11 @@ int cli_cmd_restore(struct cli *cli, struct args *a)
     }
     if (cli_check_operands(cli, a, 1, 1) != CLI_OK)
         return CLI_USAGE;
+
     int status = registrar_read(&r.registrar, a->operands[0], NULL);
     if (status == CLI_OK)
         status = restore(&r);
+
     buf_fini(&r.private.report);
     free(r.sorted);
     free(r.skipped_overrides.items);

@@ -276,6 +276,7 @@ static int wait_for_port(struct run *r)
         if (r->child.has_exited || r->stop_signal != 0)
             return CLI_OK;
     }
+
     if (r->wait_port_ms > 0)
         r->own_address.port = r->registration.port;
     r->registration.is_unready = false;

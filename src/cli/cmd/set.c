@@ -97,6 +97,7 @@ int cli_cmd_set(struct cli *cli, struct args *a)
     }
     if (is_reset)
         argv[n++] = "RESET";
+
     struct reply r;
     status = instance_request(cli, &target, argv, n, REPLY_NUMBER, &r);
     if (status == CLI_OK)

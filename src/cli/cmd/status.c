@@ -114,6 +114,7 @@ static void write_info(const struct cli *cli, const char *info, bool has_connect
     screen_table_init(&p.table, 2, false);
     if (cli->is_json)
         p.json = json_line(out);
+
     if (has_connection)
         write_connection(&p);
     while (server_info_next(&text, &line))
@@ -124,6 +125,7 @@ static void write_info(const struct cli *cli, const char *info, bool has_connect
     end_section(&p);
     if (cli->is_json)
         json_line_end(&p.json);
+
     screen_table_fini(&p.table);
     free(copy);
 }

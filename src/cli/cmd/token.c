@@ -159,9 +159,9 @@ static int finish_revocation(struct cli *cli, const struct token_args *args, con
 
     json_text(&j, "event", "token_revoked");
     json_text(&j, "name", args->name);
+
     if (args->purges)
         sleep(1); /* Another node may accept the token for that long. */
-
     json_open(&j, "grants", '[');
     if (status == CLI_OK)
         status = facts->is_configured ? fail_configured(args->name) : token_list_grants(cli, args, facts->is_admin, &j);
@@ -258,6 +258,7 @@ static int fetch_grantee(struct cli *cli, const char *name, const char *right, s
     int status = cli_request(cli, (const char *const[]){"TOKEN", "LIST", "HASHES"}, 3, REPLY_LIST, &tokens);
     if (status != CLI_OK)
         return status;
+
     const struct name_facts facts = facts_about(name, &tokens);
     if (facts.is_configured) {
         status = cli_fail(CLI_REFUSED, "\"%s\" is in the server's token file; add %s there and reload", name, right);

@@ -203,6 +203,7 @@ void doctor_report(struct doctor *d, enum doctor_state state, const char *fmt, .
     buf_cstr(&d->advice); /* terminates the data */
     if (d->advice.len > 0)
         snippet_split((char *)d->advice.data, &fix);
+
     struct buf out = {0};
     if (d->cli->is_json)
         write_json(d, state, message, &fix, &out);
@@ -211,6 +212,7 @@ void doctor_report(struct doctor *d, enum doctor_state state, const char *fmt, .
     if (!screen_print(&out))
         d->has_output_failed = true;
     buf_fini(&out);
+
     buf_reset(&d->advice);
     d->n_findings++;
     d->worst = MAX(d->worst, state);

@@ -183,7 +183,6 @@ void doctor_resolv(struct doctor *d)
             continue;
         if (doctor_resolves_domain(d, server, &cause))
             continue;
-
         advise_for(d, server, &cause);
         if (n_working == 0)
             doctor_report(d, DOCTOR_ERROR, "the name server %s cannot resolve %s: %s", server, d->domain, cause.text);

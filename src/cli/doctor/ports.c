@@ -29,6 +29,7 @@ void doctor_ports(struct doctor *d)
         return;
     if (doctor_query(d, q, &r, NULL) != 0)
         return; /* The other checks report why. */
+
     struct port_set ports = {.n = 0};
     const ldns_rr_list *answer = ldns_pkt_answer(r.packet);
     for (size_t i = 0; i < ldns_rr_list_rr_count(answer); i++) {
@@ -37,6 +38,7 @@ void doctor_ports(struct doctor *d)
             port_set_add(&ports, ldns_rdf2native_int16(ldns_rr_rdf(rr, SRV_PORT)));
     }
     dns_response_fini(&r);
+
     char label[DOCTOR_NAME_MAX], warning[PORT_SET_TEXT_MAX];
     const char *service = doctor_service_label(d, label);
     if (ports.n > 1 && port_set_warning(&ports, service, has_virtual(d, service), warning))

@@ -157,6 +157,7 @@ static void check_link_domain(struct doctor *d, unsigned link, const char *domai
         return;
     if (doctor_resolves_domain(d, host, NULL)) /* It forwards to rollcalld, and so cannot be its upstream. */
         return;
+
     if (has_resolver)
         buf_puts(&d->advice, "# File: " ROLLCALL_CONFIG_DIR "/resolver/conf.d/vpn.conf\n"
                              "# Then: sudo systemctl restart rollcall-resolver\n");

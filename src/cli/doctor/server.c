@@ -202,6 +202,7 @@ static bool find_node(const struct doctor *d, const char *item, struct snippet_s
     }
     client_close(&c);
     buf_fini(&node.info);
+
     strcpy(out->address, node.address);
     strcpy(out->port, node.port);
     if (node.address[0] == '\0')
@@ -499,6 +500,7 @@ void doctor_forwarding(struct doctor *d)
         if (!doctor_is_rollcalld(d, d->resolv.servers[i]))
             return; /* another name server handles out-of-zone names */
     }
+
     if (doctor_query(d, q, &r, &e) != 0) {
         report_root_failure(d, e.text);
         return;
@@ -569,6 +571,7 @@ void doctor_etcd(struct doctor *d)
     const char *cluster = server_info_cluster(buf_cstr(&d->info));
     check_stall(d, "import_stalled", "the import of services from etcd", ETCD_ADVICE);
     check_stall(d, "export_stalled", "the export of services to etcd", ETCD_ADVICE);
+
     if (cluster == NULL)
         return;
     server_info_field(cluster, "fresh", fresh, sizeof(fresh));

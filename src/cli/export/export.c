@@ -130,6 +130,7 @@ static void print_outcome(const struct export_job *job, bool is_written)
     struct buf out = {0};
     if (job->x->path == NULL)
         return;
+
     if (job->x->cli->is_json) {
         struct json j = json_line(&out);
         json_text(&j, "event", is_written ? "written" : "unchanged");
@@ -221,6 +222,7 @@ static int write_text(struct export_job *job, struct client *c, struct err *e)
     int rc = catalog_read(c, job->x->names, job->x->n_names, &reader, e);
     if (rc != 0)
         return rc;
+
     screen_progress(job->x->expected, job->x->expected); /* finish the display even if the actual count differs */
     if (format->end != NULL)
         format->end(&job->run);
@@ -283,6 +285,7 @@ int export_write(struct export *x, struct client *c, enum export_outcome *outcom
     } else {
         output_abort(&job.output);
     }
+
     static_records_fini(&job.run.statics);
     buf_fini(&job.text);
     buf_fini(&job.warnings);

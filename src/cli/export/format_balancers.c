@@ -77,7 +77,6 @@ static void haproxy_service(struct format_run *f, const struct catalog_service *
         if (instance->ordinal > 0) /* Server names must be unique, and no ID has a dot. */
             buf_printf(f->out, ".%u", instance->ordinal);
         buf_printf(f->out, " %s ", endpoint);
-
         if (spec->priority > lowest)
             buf_printf(f->out, "weight %u check backup", haproxy_weight(instance->srv_weight, largest_backup));
         else

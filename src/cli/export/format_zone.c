@@ -75,6 +75,7 @@ static void write_addresses(struct format_run *f, const char *owner, struct zone
         if (address != NULL)
             n_addresses++;
     }
+
     qsort(addresses, n_addresses, sizeof(*addresses), compare_strings);
     for (size_t i = 0; i < n_addresses; i++)
         if (i == 0 || strcmp(addresses[i], addresses[i - 1]) != 0)
@@ -342,12 +343,14 @@ static void write_named(struct format_run *f, const struct catalog_service *s, c
         if (records != 0)
             members[g.n++] = member_of(&s->instances[i], records);
     }
+
     write_a_aaaa_srv(f, name, g);
     write_all(f, name, g);
     snprintf(owner, sizeof(owner), "_%s._tcp", name);
     write_srv(f, owner, g);
     snprintf(owner, sizeof(owner), "_%s._udp", name);
     write_srv(f, owner, g);
+
     for (size_t i = 0; i < s->n; i++)
         members[i] = member_of(&s->instances[i], CATALOG_ALL_RECORDS);
     write_peers(f, name, (struct zone_group){s, members, s->n});

@@ -250,6 +250,7 @@ static int install(struct output *o, FILE *old, const struct output_serial *seri
         if (is_same(o->file, old, serial))
             return 0;
     }
+
     *changed = true;
     if (serial != NULL) {
         if (!write_serial(o, old, serial))

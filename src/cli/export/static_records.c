@@ -51,6 +51,7 @@ static void add_line(struct static_records *r, const char *domain, const char *l
     bool is_apex = owner_len <= suffix_len;
     bool is_ns = strcmp(type, "NS") == 0;
     buf_printf(is_apex && is_ns ? &r->apex_ns : &r->text, "%.*s\n", (int)len, line);
+
     if (is_apex)
         return;
     char key[KEY_MAX];

@@ -230,6 +230,7 @@ static int search_in_service(struct cli *cli, const char *service, const char *o
     } else if (!is_endpoint || instance_id_check(operand, NULL) == 0) {
         return set_id(out, operand); /* The server reports an invalid ID. */
     }
+
     int status = service_operand_parse(cli, s.endpoint.address, &name);
     if (status != CLI_OK)
         return status;

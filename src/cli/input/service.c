@@ -56,6 +56,7 @@ static void split_relative(char *name, struct service_operand *out)
         service = dot + 1;
         label = name;
     }
+
     bool is_srv_name = service[0] == '_' && label[0] == '_'; /* _SERVICE._tcp or _SERVICE._TAG (RFC 2782) */
     if (is_srv_name) {
         bool is_protocol = strcasecmp(service, "_tcp") == 0 || strcasecmp(service, "_udp") == 0;
@@ -76,6 +77,7 @@ int service_operand_parse(struct cli *cli, const char *text, struct service_oper
     strcpy(out->name, text);
     if (strchr(text, '.') == NULL)
         return CLI_OK;
+
     int status = cli_request(cli, (const char *const[]){"INFO", "dns"}, 2, REPLY_TEXT, &info);
     if (status != CLI_OK)
         return status;

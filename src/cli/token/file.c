@@ -53,6 +53,7 @@ int secret_read(const char *path, char out[SECRET_LEN + 1])
         return CLI_OK;
     if (fd < 0)
         return cli_fail(CLI_REFUSED, "token create: cannot read %s: %s", path, strerror(errno));
+
     bool is_own = is_own_file(fd);
     ssize_t len = read(fd, text, sizeof(text) - 1);
     close(fd);

@@ -204,6 +204,7 @@ int token_list_grants(struct cli *cli, const struct token_args *args, bool was_a
                  "a stolen admin token can hide its traces; after a theft, review all of `rollcall ls` and "
                  "`rollcall config show --sources`, and purge each name in `rollcall token list` that you do not know, "
                  "even if it is revoked");
+
     buf_fini(&g.text);
     reply_fini(&tokens);
     reply_fini(&settings);

@@ -154,6 +154,7 @@ static int load_table(struct rule_loader *l, struct err *e)
     }
     if (rc != 0)
         return rc;
+
     l->handle = netfilter_table_handle();
     load_changes(l, t->entries, t->n);
     t->needs_full_load = false;

@@ -163,7 +163,6 @@ const struct arg_row *args_next(struct args *a)
         int code = getopt_long(next != NULL ? 3 : 2, argv, t.letters, t.options, NULL);
         if (code == OPERAND && a->stops_at_operand)
             return NULL;
-
         a->at += optind - 1;
         if (code == OPERAND)
             a->operands[a->n_operands++] = word;

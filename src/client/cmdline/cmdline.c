@@ -121,6 +121,7 @@ const struct arg_row *cli_next_option(struct cli *cli, struct args *a)
             return row;
         }
     }
+
     struct err e;
     bool is_complete = !a->failed && cli->command != NULL;
     if (is_complete && client_settings_load(&cli->settings, &cli->client, &e) != 0) {

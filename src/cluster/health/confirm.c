@@ -286,6 +286,7 @@ static bool intercept(void *arg, const struct event *ev)
     bool has_failed = ev->u.probe.result.status == CHECK_CRITICAL;
     if (!has_failed && c->confirmations.len == 0)
         return false;
+
     struct instance *i = registry_find(c->registry, ev->service, ev->id);
     const struct check_spec *spec = &i->checks->specs[ev->u.probe.check];
     uint64_t check_fingerprint = fingerprint(i, spec, ev->u.probe.check);

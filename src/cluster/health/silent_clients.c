@@ -27,6 +27,7 @@ void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64
     s->is_listening = is_down || is_full;
     if (!s->is_listening)
         return;
+
     s->until_ms = s->deps->time->now_ms;
     if (!was_listening)
         s->outage++;

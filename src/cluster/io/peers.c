@@ -359,9 +359,9 @@ static int read_replies(struct peer *peer, struct err *reason)
 {
     uint8_t *to = buf_reserve(&peer->in, READ_MAX);
     ssize_t n;
-
     if (to == NULL)
         return err_set(reason, ERR_SPACE, "the peer sent a reply that is too large");
+
     n = transport_read(peer->io.fd, peer->tls, to, READ_MAX, reason);
     if (n < 0)
         peer->is_turned_away = peer->tls != NULL;
@@ -374,6 +374,7 @@ static int read_replies(struct peer *peer, struct err *reason)
     }
     if (n <= 0)
         return (int)n;
+
     peer->in.len += (size_t)n;
     peer->received_ms = now_ms(peer->peers);
     return parse_replies(peer, reason);
@@ -441,12 +442,12 @@ static int start_connecting(struct peer *peer, int fd, const struct config_liste
 static int connect_peer(struct peer *peer, struct err *e)
 {
     struct config_listen at;
-
     int rc = config_listen_parse(peer->address, &at, e);
     if (rc != 0)
         return rc;
     if (at.is_unix)
         return err_set(e, ERR_BADARG, "the peer's address is a Unix socket; expected address:port");
+
     int fd = socket(at.is_v6 ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return err_set(e, ERR_IO, "%s", dial_strerror(errno));
@@ -456,6 +457,7 @@ static int connect_peer(struct peer *peer, struct err *e)
         close(fd);
         return rc;
     }
+
     buf_init(&peer->in, INPUT_MAX);
     buf_init(&peer->out, PEERS_OUTPUT_MAX);
     proxy_write_node(&peer->out, peer->peers->options.node, peer->token);
@@ -518,11 +520,13 @@ static bool ensure_connection(struct peer *peer, const struct peer_address *to, 
         strcpy(peer->address, to->address);
         peer->reconnect_ms = 0;
     }
+
     bool has_failed_recently = !peer->is_verified && peer->reconnect_ms > now_ms(p);
     if (has_failed_recently && !is_ping)
         return false;
     if (peer->state != PEER_CLOSED)
         return true;
+
     peer->is_host_unreachable = false;
     peer->is_turned_away = false;
     if (connect_peer(peer, &e) == 0)
@@ -540,7 +544,6 @@ static void send_request(struct peers *peers, const struct peer_address *to, con
     bool is_full = p->n_busy >= PEERS_REQUESTS_MAX - SLOTS_RESERVED;
     struct peer_call *q = alloc_slot(p);
     size_t mark;
-
     q->done = done;
     q->arg = arg;
     q->sent_ms = now_ms(p);
@@ -552,6 +555,7 @@ static void send_request(struct peers *peers, const struct peer_address *to, con
         complete(p, q, ERR_UNAVAILABLE, 0, NULL);
         return;
     }
+
     struct peer *peer = find_peer(p, to->node);
     if (!ensure_connection(peer, to, q->is_ping)) {
         fail_request(p, q, peer);
@@ -565,6 +569,7 @@ static void send_request(struct peers *peers, const struct peer_address *to, con
         complete(p, q, ERR_UNAVAILABLE, 0, NULL);
         return;
     }
+
     if (!q->is_ping)
         peer->handshake_ms = 0;
     q->peer = peer;

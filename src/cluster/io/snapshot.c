@@ -65,6 +65,7 @@ static void load(struct local_node *n)
     if (s->file.damage[0] != '\0')
         log_event(LOG_LEVEL_ERROR, "snapshot_damaged", "file", s->path, "reason", s->file.damage, "impact",
                   "instances may be missing from DNS until etcd is reachable", NULL);
+
     uint64_t wall_ms = loop_time_host_us(n->time) / 1000;
     uint64_t age_ms = 0;
     if (wall_ms > s->file.wall_ms)

@@ -246,6 +246,7 @@ static void on_key_differs(struct membership *m, const struct etcd_txn_result *r
         copy = result->ops[1].kv;
     m->session.key_revision = revision_of(kv);
     m->session.copy_revision = revision_of(copy);
+
     if (kv == NULL)
         kv = copy;
     if (kv == NULL)
@@ -274,6 +275,7 @@ static void on_key_written(void *arg, int code, const char *reason, const struct
         on_key_differs(m, result);
         return;
     }
+
     retry_reset(&s->retry);
     if (result->header.revision < s->event_revision)
         return; /* The response is outdated: the key has changed again since. */

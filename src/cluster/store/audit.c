@@ -183,6 +183,7 @@ void audit_begin(struct cluster_store *s)
         read_nodes(s);
         return;
     }
+
     if (!context_due_or_schedule(s->ctx, audit->due_ms))
         return;
     bool is_just_loaded = audit->due_ms == 0;

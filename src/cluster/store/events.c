@@ -436,6 +436,7 @@ static void apply_transaction(struct cluster_store *s, const struct etcd_event *
         replica_resync(s, "the revision epoch changed");
         return;
     }
+
     for (size_t i = 0; i < n; i++) {
         cleanup_count_event(s, &events[i].kv);
         apply(s, &events[i].kv, events[i].is_delete, &txn);

@@ -181,7 +181,6 @@ static void read_page(struct feed_client *c, const struct proxy_request *q)
         buf_puts(&key, ctx->options.prefix);
     else
         feed_from_hex(q->id, &key);
-
     bool has_prefix = key.len >= ctx->prefix_len && memcmp(key.data, ctx->options.prefix, ctx->prefix_len) == 0;
     if (has_prefix && !key.failed) {
         const struct etcd_range range = {

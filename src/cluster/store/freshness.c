@@ -75,6 +75,7 @@ static void on_read(void *arg, int code, const char *reason, const struct etcd_r
         discard_read(s, read);
         return;
     }
+
     read->stage = READ_ANSWERED;
     read->response_ms = s->ctx->now_ms;
     uint64_t duration_ms = read->response_ms - read->sent_ms;
@@ -203,6 +204,7 @@ void freshness_begin(struct cluster_store *s)
             context_wake(s->ctx);
         }
     }
+
     if (context_due_or_schedule(s->ctx,
                                 f->read_ms)) { /* This timer also ensures that all other deadlines are checked. */
         uint32_t shortest_ms = MIN(s->ctx->staleness_ms, s->ctx->options.max_staleness_ms); /* during a change */
@@ -210,6 +212,7 @@ void freshness_begin(struct cluster_store *s)
         if (!s->replica.needs_resync)
             start_read(s);
     }
+
     if (!freshness_is_fresh(s))
         f->is_paused = true;
     f->was_fresh = !f->is_paused;

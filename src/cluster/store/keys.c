@@ -99,6 +99,7 @@ void key_put(struct cluster_store *s, struct key *k, struct key_owner *owner, ui
         if (was_orphaned && owner != k->owner)
             owner->adopted_ms = s->ctx->now_ms;
     }
+
     k->owner = owner;
     k->is_lost = false;
     k->is_inherited = false;

@@ -20,6 +20,7 @@ struct cluster_store *cluster_store_new(struct cluster_context *ctx, struct memb
     s->on_saved_failure = on_saved_failure;
     s->failure_arg = arg;
     s->replica.needs_resync = true;
+
     list_init(&s->proxied);
     list_init(&s->feed.clients);
     buf_init(&s->feed.response, FEED_RESPONSE_MAX);

@@ -202,6 +202,7 @@ static struct write *write_new(struct cluster_store *s, const struct store_op *o
     if (value != NULL)
         w->value = memcpy(w->key + key_len + 1, value, value_len);
     w->value_len = value_len;
+
     w->base = op->base;
     w->is_forced = op->is_forced;
     w->writes_barrier = op->is_deregistration;
@@ -605,6 +606,7 @@ void writes_send(struct cluster_store *s)
             free(b);
             return;
         }
+
         list_push(&q->batches, &b->link);
         q->n_batches++;
         q->n_in_flight += b->n_sent;

@@ -309,7 +309,6 @@ static bool deliver_replies(struct core *c, const struct loop_time *t)
     struct effect_texts *texts = c->queue.texts; /* Detach these replies' messages; new replies get a new block. */
     c->queue.texts = NULL;
     bool is_stalled = n > 0 && c->callbacks.is_stalled != NULL && c->callbacks.is_stalled(c->callbacks.arg);
-
     for (size_t i = 0; i < n; i++) {
         struct effect x = c->queue.items[i]; /* Copied, because the handler may reallocate the vector. */
         if (x.type != EFFECT_REPLY) {
@@ -522,9 +521,9 @@ void core_tick(struct core *c, const struct loop_time *t)
         if (is_done)
             is_done = process_updates(c, UPDATES_PER_TICK, t);
     }
-
     if (!is_done || c->n_rejected > 0)
         c->has_work = true;
+
     if (!deliver_replies(c, t))
         c->has_work = true;
     c->n_writes = 0;

@@ -142,6 +142,7 @@ void suspicions_free(struct suspicions *s)
     }
     LIST_FOR_EACH_SAFE (struct client_watch, client, &s->clients, link)
         free(client);
+
     map_fini(&s->syns);
     map_fini(&s->watches);
     fair_fini(&s->waiting);
@@ -570,6 +571,7 @@ void suspicions_probe_done(struct suspicions *s, uint64_t probe, const struct pr
     syn_free(syn);
     if (w == NULL || w->phase == PHASE_IDLE || probe <= w->last_old_probe)
         return;
+
     if (probe_has_reached_host(result)) {
         if (w->phase == PHASE_FIRST_PROBE)
             list_move(&w->proven, &next_port(w)->link);

@@ -223,6 +223,7 @@ struct alert *update_alert(struct alert_tracker *tracker, struct alert *alert, s
         attach_spec(tracker, alert, update->spec);
         alerts_set_unverified(table, alert, false);
     }
+
     update_flags(table, alert, update);
     alert->end_reason = NULL;
     if (!was_active)
@@ -362,7 +363,6 @@ static void verify_alert(struct alert_tracker *tracker, struct alert *alert, uin
     bool is_service_gone = saved->subject == NULL && o.service->n_registered == 0;
     bool has_other_cause = o.service->policy.min_instances > 0 || !list_is_empty(&alert->group->losses);
     bool is_cause_known = has_other_cause || (alert->is_recalled && alert->end_reason == NULL);
-
     if (i != NULL) {
         char reason[CHECKS_REASON_MAX];
         judge_instance(tracker, &o, i, checks_reason(i->checks, reason));

@@ -61,6 +61,7 @@ bool alert_line_parse(char *line, struct alert_event *out)
         return false;
     if (kind >= ALERT_KINDS || severity > SEVERITY_CRITICAL)
         return false;
+
     char *service = line + numbers_len;
     char *space = strchr(service, ' ');
     if (space == NULL)

@@ -46,6 +46,7 @@ void history_load(struct history *h, const char *key, const void *value, size_t 
             alert_history_restore(h->tracker, &event);
         spec_unref(lost);
         lost = alert_line_parse_lost(line);
+
         if (!is_valid || event.number == 0)
             continue;
         if (is_first)

@@ -170,11 +170,13 @@ void host_alert_merge(struct alert_tracker *tracker, struct alert *alert, const 
     struct alert *host_alert = NULL;
     if (alert->host != NULL && is_returning(tracker, alert))
         return;
+
     if (!alert_is_active(alert)) {
         alert->has_outlived_client = false;
         if (alert->host != NULL) /* The parts that remain speak for the lost ones. */
             alert->host->has_lost_parts = false;
     }
+
     if (!alert->has_outlived_client && is_explained_by_host(tracker, alert, spec)) {
         describe(&reason, alert->newest->event.service, spec);
         const struct alert_update update = {

@@ -311,6 +311,7 @@ int host_reports_put(struct host_reports *all, const struct reporter *from, cons
     bool is_valid_reporter = is_word(from->holder) && is_word(from->host) && is_word(from->token);
     if (!is_valid_report || !is_valid_reporter)
         return err_set(e, ERR_BADARG, "expected 1 to %d letters, digits or any of .:_+~@- in each argument", WORD_MAX);
+
     struct report_record *h = record_of(all, from);
     if (h == NULL && !has_room(all, from->token))
         return err_set(e, ERR_LIMIT, "token \"%s\" has reported too many hosts; use several tokens", from->token);
@@ -320,6 +321,7 @@ int host_reports_put(struct host_reports *all, const struct reporter *from, cons
     format_value(&h->saved, before);
     const struct saved_report next = merge(all, h, from->token, report);
     record_set(all, h, &next);
+
     const char *holder = name_holder_of(all, h);
     if (holder == NULL)
         h->saved.rival_s = 0;
@@ -328,6 +330,7 @@ int host_reports_put(struct host_reports *all, const struct reporter *from, cons
     bool is_known_to_others = all->deps.nodes == NULL || host_of_instances(all, h) != NULL;
     if (!is_known_to_others && h->saved.present_until_s < now_s(all) + DAY_S / 2)
         h->saved.present_until_s = now_s(all) + DAY_S;
+
     format_value(&h->saved, after);
     if (strcmp(before, after) != 0 && list_is_empty(&h->unsaved))
         list_push(&all->unsaved, &h->unsaved);

@@ -104,6 +104,7 @@ void judge_instance(struct alert_tracker *tracker, const struct occasion *o, con
             return;
         update.event.kind = alert->newest->event.kind;
     }
+
     if (i->verdict.state == STATE_STARTING && spec_is_unready(i->spec))
         update.event.reason = "its port has not opened";
     else if (i->verdict.state == STATE_STARTING)
@@ -214,9 +215,11 @@ static void judge_removal(struct alert_tracker *tracker, const struct occasion *
     update.is_unregistered = true;
     update.is_automatic_removal = x->kind == CHANGE_REMOVED || x->kind == CHANGE_EXPIRED;
     update.n_expected = MAX(o->service->n_healthy + was_healthy, 1U);
+
     struct alert_group *group = alerts_find_group(&tracker->alerts, o->name);
     if (group != NULL && alert_kind_is_loss(update.event.kind))
         group->has_outlived_losses = false;
+
     if (update.event.kind == ALERT_CRASHED) {
         record_crash(tracker, x->instance, alert, update);
         return;
@@ -342,6 +345,7 @@ static void judge_count(struct alert_tracker *tracker, const struct occasion *o)
         return;
     }
     allowance_end(&tracker->allowances, allowance_of_name(&tracker->allowances, ALLOWANCE_COUNT, o->name, ""));
+
     char reason[sizeof("min_instances is 65535")];
     struct alert_update update = update_for(o, SHORTAGE_OF_INSTANCES, is_short ? ALERT_SHORTAGE : ALERT_RESTORED);
     if (is_short) {

@@ -392,12 +392,14 @@ static bool tick_receiver(struct notify *n, struct notify_receiver *to, const st
         to->repeat_ms = NEVER_MS;
         to->repeat_id = t->wall_us;
     }
+
     bool may_send = has_message(to) && t->mono_ms >= to->retry_ms;
     bool must_send_first = may_send && to->has_closed_window; /* Short windows could otherwise take every turn. */
     if (t->mono_ms >= to->window_end_ms && !must_send_first) {
         close_window(n, to, t);
         return true;
     }
+
     if (!may_send)
         return false;
     if (notify_next_save_ms(to) <= t->mono_ms) /* Save the due alerts first, so that a crash cannot lose them. */

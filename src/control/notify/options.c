@@ -97,6 +97,7 @@ static int url_set(const struct option *row, const char *value, void *base, stru
 {
     if (value[0] == '\0')
         return option_text.set(row, value, base, e);
+
     const char *rest = ascii_after_prefix(value, "http://");
     if (rest == NULL)
         rest = ascii_after_prefix(value, "https://");
@@ -106,6 +107,7 @@ static int url_set(const struct option *row, const char *value, void *base, stru
         return err_set(e, ERR_BADARG, "the URL contains a character that must be encoded as %%XX");
     if (strlen(value) > row->max) /* The general message would quote it. */
         return err_set(e, ERR_BADARG, "the URL is too long: at most %llu bytes", (unsigned long long)row->max);
+
     char authority[CONFIG_HOST_MAX + sizeof(":65535")];
     size_t len = strcspn(rest, "/?#");
     CSTR_COPY_N(authority, rest, len);

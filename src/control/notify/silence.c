@@ -53,16 +53,19 @@ static struct silence *add(struct notify *n, const struct notify_silence *silenc
     strcpy(s->service, silence->service);
     if (silence->token != NULL)
         CSTR_COPY(s->token, silence->token);
+
     bool is_pattern = strchr(s->service, '*') != NULL;
     list_init(&s->pattern_link);
     if (is_pattern) {
         list_push(&n->patterns, &s->pattern_link);
         n->n_patterns++;
     }
+
     s->n_slots = 1;
     if (is_pattern && silence->token != NULL)
         s->n_slots = PATTERN_SLOTS;
     fair_occupy(s->share, &s->in_share, s->n_slots);
+
     list_push(&n->silences, &s->link);
     map_insert(&n->silences_by_name, &s->by_name, name_hash(n, s->service));
     n->have_silences_changed = true;

@@ -86,6 +86,7 @@ static void continue_save(struct notify *n, struct notify_receiver *from)
         v->after = alert->change;
         alert = alerts_next(n->alerts, alert);
     }
+
     if (value.len > 0)
         save_next_value(n, from, &value);
     else

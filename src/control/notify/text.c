@@ -213,6 +213,7 @@ static void add_services(struct line *l, const struct notify_message *m)
         add(l, "%s%s", n_named > 0 ? ", " : "", service);
         n_named++;
     }
+
     if (n_named == 0 && m->n_services == 0)
         add(l, "registry: ");
     else if (n_named == 0)

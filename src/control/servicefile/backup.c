@@ -59,10 +59,12 @@ const char *backup_find_instances(const char *text, size_t len)
     static const char list[] = "\n \"services\": [\n";
     if (len < strlen(start) || memcmp(text, start, strlen(start)) != 0)
         return NULL;
+
     const char *end = text + len - strlen(BACKUP_END);
     const char *first = memmem(text, (size_t)(end - text), list, strlen(list));
     if (first == NULL || memcmp(end, BACKUP_END, strlen(BACKUP_END)) != 0)
         return NULL;
+
     first += strlen(list);
     for (const char *line = first; line < end;) {
         const char *newline = memchr(line, '\n', (size_t)(end - line));

@@ -216,6 +216,7 @@ static void write_path(const struct json_pos *p, char out[PATH_MAX_BYTES])
     size_t n = 0, len = 0;
     for (; p->up != NULL && n < DEPTH_MAX; p = p->up)
         chain[n++] = p;
+
     out[0] = '\0';
     while (n-- > 0) {
         size_t room = PATH_MAX_BYTES - len;

@@ -277,7 +277,6 @@ static void collect(struct static_set *p, const struct static_sink *sink)
     size_t total = 0, n = 0;
     for (size_t i = 0; i < p->n_files; i++)
         total += count_defined(p->files[i]);
-
     struct static_row *rows = xcalloc(total, sizeof(*rows));
     for (size_t i = 0; i < p->n_files; i++) {
         struct static_file *file = p->files[i];
@@ -334,6 +333,7 @@ static size_t match_rows(struct static_set *p)
         else
             p->changed[p->n_changed++] = old;
     }
+
     p->n_obsolete = p->n_changed;
     for (size_t k = 0; k < p->n_planned; k++)
         if (!p->planned[k].is_done)

@@ -145,6 +145,7 @@ static int note_unreadable(struct consul_source *s, const char *text)
     int rc = parse(at + strlen(member), &value);
     if (rc != 0)
         return rc;
+
     const char *name = json_string_value(value);
     if (s->next_unreadable == NULL)
         s->next_unreadable = xcheck(json_object());
@@ -202,6 +203,7 @@ static int finish(struct consul_source *s, struct err *e)
         qsort(s->previous.data, s->previous.len / sizeof(int64_t), sizeof(int64_t), compare_revisions);
     json_decref(s->unreadable);
     s->unreadable = json_incref(s->next_unreadable);
+
     bool has_service = consul_source_has_unreadable(s);
     s->range.generation++;
     MAP_FOR_EACH (struct import_key, k, &s->range.import->keys, node) {

@@ -179,6 +179,7 @@ int consul_read(const void *arg, const struct etcd_kv *kv, struct import_instanc
     f.in.id = instance_id_derive(kv->key, f.id);
     snprintf(f.source, sizeof(f.source), SOURCE_CONSUL "%s", node);
     f.in.source = f.source;
+
     add_meta(&f, META_ID, id);
     add_meta(&f, META_NODE, node);
     read_health(entry, id, &f);
@@ -189,6 +190,7 @@ int consul_read(const void *arg, const struct etcd_kv *kv, struct import_instanc
     read_weights(json_object_get(entry->service, "Weights"), &f);
     read_tags(json_object_get(entry->service, "Tags"), &f);
     read_meta(entry, &f);
+
     out->warning = f.warning;
     if (!service_name_is_in_dns(service))
         out->warning = "a service with a dot in its name is not served in DNS";

@@ -113,6 +113,7 @@ static void update_key(struct export *x, const struct import_source *s, const st
     size_t len = export_key(s, service, id, key);
     if (len == 0)
         return;
+
     uint64_t hash = hash_bytes(key, len, x->options.seed);
     struct export_key *k = find_key(x, key, len, hash);
     if (k == NULL) {
@@ -123,6 +124,7 @@ static void update_key(struct export *x, const struct import_source *s, const st
     }
     if (k->source != s) /* If two targets yield the same key, the first one keeps it. */
         return;
+
     if (spec != NULL)
         set_value(x, k, service, id, spec);
     else

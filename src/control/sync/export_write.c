@@ -204,6 +204,7 @@ static void on_written(void *arg, int code, const char *reason, const struct etc
         x->in_doubt_ms = x->now_ms + VERIFY_MS;
         x->lease_ms = x->now_ms; /* Check immediately whether the lease still exists. */
     }
+
     for (size_t i = 0; i < x->n_batch; i++) {
         struct export_key *k = x->batch[i];
         if (k == NULL)
@@ -276,7 +277,6 @@ static void send_batch(struct export *x)
     struct export_txn txns[EXPORT_BATCH];
     struct etcd_op ops[EXPORT_BATCH];
     size_t n = 0;
-
     buf_reset(&x->values);
     while (n < EXPORT_BATCH && x->values.len < EXPORT_BATCH_BYTES) {
         struct export_key *k = take_due(x, n == 0);

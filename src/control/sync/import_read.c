@@ -97,10 +97,10 @@ static void parse_key_tags(const char *rest, size_t len, struct import_fields *p
         size_t label_len = component_len(rest + at, len - at);
         bool is_first = at == 0;
         bool is_last = at + label_len == len;
-
         char label[DNS_LABEL_MAX + 1] = ""; /* An overlong label stays empty, which is invalid. */
         if (label_len < sizeof(label))
             memcpy(label, rest + at, label_len);
+
         bool is_too_deep = p->in.n_tags == TAG_LABELS_MAX || at + label_len > TAG_NAME_MAX;
         if (is_too_deep || !tag_is_label(label)) {
             if (may_be_queried(label, is_last))

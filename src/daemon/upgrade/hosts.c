@@ -99,11 +99,13 @@ static void read_hosts(struct server *s, FILE *f)
             memset(&addresses, 0, sizeof(addresses));
             strcpy(current, name);
         }
+
         uint8_t address[16];
         bool is_v6 = strchr(text, ':') != NULL;
         if (inet_pton(is_v6 ? AF_INET6 : AF_INET, text, address) == 1)
             host_addresses_add(&addresses, is_v6, address);
     }
+
     host_cache_restore(s->host_cache, current, &addresses, s->time->mono_ms);
     publish_addresses(s);
 }

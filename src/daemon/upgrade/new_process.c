@@ -78,6 +78,7 @@ static int receive_sockets(struct incoming_upgrade *u, struct inherited *inherit
         int rc = receive_reply(u, &m, e);
         if (rc != 0)
             return rc;
+
         const char *store = handover_arguments(&m, HANDOVER_STORE);
         if (store != NULL) {
             strcpy(u->store, store); /* as large as a whole message */
@@ -139,10 +140,12 @@ int new_process_take_registry(struct server *s, struct err *e)
                        "[store] differs from that of the running server (%s); stop the server to change its store",
                        u->store);
     }
+
     s->operators.old_process = handover_peer(u->fd);
     int rc = handover_send_text(u->fd, HANDOVER_RELEASE);
     if (rc != 0)
         return err_set(e, rc, "the running server exited during the upgrade");
+
     struct handover_message m;
     rc = receive_reply(u, &m, e);
     if (rc != 0)

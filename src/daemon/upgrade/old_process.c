@@ -374,11 +374,13 @@ static void on_connect(struct ev_loop *loop, struct ev_io *io, int events)
     if (u->fd < 0)
         return;
     ev_io_stop(loop, io); /* Allow only one upgrade at a time. */
+
     const char *reason = refusal_reason(s, u->pid);
     if (reason != NULL) {
         refuse(s, reason);
         return;
     }
+
     log_event(LOG_LEVEL_INFO, "upgrade_started", "pid", LOG_NUM(u->pid), NULL);
     set_stage(s, HANDOVER_SOCKETS_SENT);
     u->deadline_ms = s->time->mono_ms + TAKEOVER_TIMEOUT_MS;

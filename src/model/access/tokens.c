@@ -130,6 +130,7 @@ static int add_rights(const struct token_position *p, struct access_token *t, ch
     if (!is_service_list(word)) /* The word may be a misplaced secret, which must not reach the log. */
         return parse_error(p, "expected read=SERVICES, write=SERVICES, admin, storage_quota=SIZE or rate_quota=SIZE",
                            NULL);
+
     char *services = word;
     const char *right = strsep(&services, "=");
     bool can_write = strcmp(right, "write") == 0;
@@ -363,6 +364,7 @@ int access_tokens_new(const struct access_sources *from, struct access_tokens **
         access_tokens_free(t);
         return rc;
     }
+
     index_set(t);
     *out = t;
     return 0;
@@ -635,6 +637,7 @@ bool access_may_still_write(const struct access_tokens *t, const struct registra
         }
         return false;
     }
+
     for (size_t i = lower_bound(t, registrant->credential); i < t->n; i++) { /* It is a prefix of the hash. */
         const struct access_token *token = &t->list[i];
         if (!registrant_is(registrant, token->name, token->hash))

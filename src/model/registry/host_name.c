@@ -187,6 +187,7 @@ const char *registry_name_holder(const struct registry *r, const char *name, con
     bool could_claim = node_name_is_valid(name) && !host_is_loopback(name) && !host_is_loopback(address);
     if (!could_claim || !read_address(address, &c))
         return NULL;
+
     label_fold(name, c.parts[CLAIM_NAME].text);
     CSTR_COPY(c.source, source);
     const struct host_claim *holder = find_holder(r, CLAIM_NAME, c.parts[CLAIM_NAME].text);
@@ -194,6 +195,7 @@ const char *registry_name_holder(const struct registry *r, const char *name, con
         return r->nodes == NULL && poses_as_server(r, &c) ? "the server" : NULL;
     if (holder->n_alive == 0)
         return NULL;
+
     bool is_same_machine = holder == r->hosts.own_files.claim && host_is_loopback(source);
     bool is_same_address = strcmp(holder->parts[CLAIM_ADDRESS].text, c.parts[CLAIM_ADDRESS].text) == 0;
     /* Machines behind NAT also share a source, but it is the address of neither. */
@@ -211,6 +213,7 @@ bool registry_admit_claim(const struct registry *r, const struct instance_spec *
     *rank = 0;
     if (!read_claim(d, &c))
         return true;
+
     for (enum claim_key key = 0; key < N_CLAIM_KEYS; key++) {
         FOR_EACH_RIVAL (part, r, key, c.parts[key].text) {
             if (compare_hosts(part->claim, &c) == 0) {
@@ -222,6 +225,7 @@ bool registry_admit_claim(const struct registry *r, const struct instance_spec *
                 n_ahead++;
         }
     }
+
     bool is_trusted = c.parts[CLAIM_ADDRESS].is_proven || !keeper_host_is_remote(c.source);
     return n_ahead < RIVALS_MAX && (is_trusted || !is_address_used);
 }
@@ -267,8 +271,10 @@ static struct host_claim *claim_get(struct registry *r, const struct host_claim 
         if (compare_hosts(c, stated) == 0 && c->rank == stated->rank && strcmp(c->source, stated->source) == 0)
             return c;
     }
+
     if (is_flooded_by_token(r, stated))
         return NULL;
+
     struct host_claim *c = xmalloc(sizeof(*c));
     *c = *stated;
     list_init(&c->changed);

@@ -708,14 +708,17 @@ static char *redact_target(const struct check_spec *s, char *out)
 {
     if (s->is_delegated) /* Its name cannot hold credentials or a query. */
         return out + sprintf(out, "%.*s", (int)word_len(s->text), s->text);
+
     const struct check_type_row *type = &type_rows[s->type];
     const char *at = s->text + strlen(type->name) + strlen(type->delimiter);
     out += sprintf(out, "%s%s", type->name, type->delimiter);
+
     size_t userinfo_len = check_userinfo_len(at);
     if (userinfo_len > strlen("@")) {
         out = stpcpy(out, "*@");
         at += userinfo_len;
     }
+
     size_t len = strcspn(at, "?# ");
     if (at[len] == '?' || at[len] == '#')
         len++;

@@ -130,7 +130,6 @@ int spec_edit(const struct instance_spec *d, spec_edit_fn *edit, const void *arg
     struct attribute_item weight, priority;
     struct spec_text text = {0};
     struct buf attributes = {0};
-
     *decimal_put(port, d->port) = '\0';
     attribute_get(d, ATTRIBUTE_WEIGHT, 0, &weight);
     attribute_get(d, ATTRIBUTE_PRIORITY, 0, &priority);

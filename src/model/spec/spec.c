@@ -118,6 +118,7 @@ static void default_id(struct spec_head *h)
         *decimal_put(end, d->port) = '\0';
         return;
     }
+
     unsigned g[8];
     for (int i = 0; i < 8; i++)
         g[i] = (unsigned)v6[2 * i] << 8 | v6[2 * i + 1];
@@ -472,6 +473,7 @@ static int check_limits(const struct spec_input *in, const struct spec_limits *l
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         if (rows[i].n > rows[i].max)
             return err_set(e, ERR_LIMIT, "%zu %s exceed the limit of %u", rows[i].n, rows[i].what, rows[i].max);
+
     size_t bytes = 0;
     for (size_t i = 0; i < in->n_meta; i++)
         bytes += strlen(in->meta[i].key) + 1 + strlen(in->meta[i].value);

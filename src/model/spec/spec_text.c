@@ -35,7 +35,6 @@ void spec_text_write(const struct instance_spec *d, struct buf *out)
         for (size_t i = 0; i < n; i++) {
             struct attribute_item item;
             attribute_get(d, id, i, &item);
-
             if (out->len > start)
                 buf_putc(out, '\n');
             buf_puts(out, a->stored_as);

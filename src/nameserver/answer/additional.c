@@ -62,11 +62,9 @@ static bool put_target(struct response *resp, uint16_t type, size_t name_at)
     uint16_t flags = resp->flags;
     uint16_t n_answers = resp->n_answers;
     uint8_t extras = resp->q->extras;
-
     bool fits = put_family(resp, &v4, DNS_A, name_at);
     if (fits)
         fits = put_family(resp, &v6, DNS_AAAA, name_at);
-
     int n = resp->n_answers - n_answers;
     resp->q->extras = extras; /* QUERY_NARROWED describes the answer section. */
     resp->n_answers = n_answers;

@@ -99,6 +99,7 @@ static inline void response_begin(struct response *resp, size_t cap)
     resp->end = resp->limit - reserved;
     if (resp->end < resp->at) /* The caller's buffer is smaller than the documented minimum. */
         resp->end = resp->at;
+
     resp->is_forwarded = false;
     resp->n_answers = resp->n_authority = resp->n_additional = 0;
     resp->flags = 0;
@@ -751,6 +752,7 @@ void answer_batch(struct answer_reader *r, const struct answer_request *rq, stru
     batch_begin(&b, r, rq);
     b.items = items;
     b.n = n;
+
     for (size_t i = 0; i < n; i++)
         parse_item(&b, &items[i], &b.pending[i], key);
     if (b.view != VIEW_CURRENT)
@@ -766,6 +768,7 @@ void answer_batch(struct answer_reader *r, const struct answer_request *rq, stru
         select_rrset(&b, i + PREFETCH_AHEAD);
         write_response(&b, &t, i);
     }
+
     tally_commit(&r->counters, &t, (uint32_t)n);
     if (!list_is_empty(&r->cache.unused))
         cache_collect(&r->cache);

@@ -157,10 +157,12 @@ static void match_wildcard(const struct response *resp, const struct snapshot_do
         if (encloser != NULL) /* The name exists outside the table, and has no wildcard below it. */
             return;
     }
+
     size_t parent_at = m->at + 1 + resp->q->exact[m->at];
     m->node = find_child(resp, "*", 1, parent_at);
     if (m->node == NULL)
         return;
+
     size_t apex_at = (size_t)resp->q->name_len - d->apex.len;
     const uint8_t *label;
     size_t len;
@@ -202,6 +204,7 @@ static struct name_match match_once(const struct response *resp, const struct sn
         m.node = match_suffix(resp, 0);
     if (m.kind == MATCH_CUT || m.kind == MATCH_DNAME)
         return m;
+
     if (m.node == NULL || node_template(m.node) == NULL) { /* An instance name may also be an empty non-terminal. */
         const struct answer_node *node = match_member(resp, d, 0, &m.member);
         if (node != NULL)
@@ -209,6 +212,7 @@ static struct name_match match_once(const struct response *resp, const struct sn
         else if (is_withheld(resp, d))
             return (struct name_match){.kind = MATCH_WITHHELD};
     }
+
     if (m.node == NULL && d->has_wildcards)
         match_wildcard(resp, d, &m);
     m.kind = m.node != NULL ? MATCH_NODE : MATCH_MISSING;

@@ -277,12 +277,14 @@ static const uint8_t *put_link(struct response *resp, const struct snapshot_doma
     bool is_empty_non_terminal = m.kind == MATCH_NODE && sel.tmpl == NULL;
     if (is_empty_non_terminal) /* It may have been a tag until the selection, and be an instance's name now. */
         m = match_and_select(resp, d, &sel);
+
     c->needs_registry = c->view != VIEW_CURRENT && !is_known_while_loading(&m, &sel, c->view);
     if (c->needs_registry) {
         if (c->view == VIEW_SAVED)
             try_failover_while_loading(resp, d, &m, &sel);
         return NULL;
     }
+
     switch (m.kind) {
     case MATCH_NODE:
         if (is_vacant(&m, &sel)) {

@@ -60,6 +60,7 @@ void prefetch_instances(const struct response *resp, const struct parsed_query *
             hashes[n_hashes++] = lookup_instance_hash(db, queries[i]->loose);
     if (n_hashes == 0)
         return;
+
     const struct member *members[ANSWER_BATCH];
     size_t n_members = member_index_guess(&db->members, hashes, n_hashes, members);
     for (size_t i = 0; i < n_members; i++)

@@ -268,6 +268,7 @@ void records_fill(const struct response *resp, const struct selection *sel, uint
         fill_pointer(resp, source, type, extent);
         return;
     }
+
     if (node_has_role(sel->node, NODE_SRV_ONLY) && type != DNS_SRV)
         type = NO_TYPE;
     const struct member_list *list;

@@ -99,6 +99,7 @@ uint32_t response_put_balanced(struct response *resp, const struct selection *se
     b.level = 0;
     if (weight > b.set->min_weight)
         b.level = rng_below(&resp->reader->rng, weight);
+
     if (has_subnet && b.max > 1) {
         uint8_t scope = balance_scope(&b);
         if (scope > q->subnet[SUBNET_SCOPE_AT])

@@ -158,6 +158,7 @@ static uint32_t choose(const struct response *resp, const struct selection *sel,
         if (!is_chosen(chosen, n, i))
             chosen[n++] = i;
     }
+
     for (uint32_t i = chosen[0]; n < set->n_answers; i++)
         if (!is_chosen(chosen, n, (uint16_t)(i % g->n)))
             chosen[n++] = (uint16_t)(i % g->n);
@@ -405,7 +406,6 @@ bool response_put_set(struct response *resp, const struct selection *sel, uint16
     resp->n_answers = (uint16_t)(resp->n_answers + written);
     if (owner != TEMPLATE_OWNER || ttl_s != set->ttl_s)
         patch_records(start, resp->at, owner, ttl_s);
-
     if (written < n) {
         if (needs_tc(resp, sel, written))
             resp->flags |= DNS_TC;

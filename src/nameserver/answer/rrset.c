@@ -197,12 +197,14 @@ static void put_target(struct buf *out, const struct member *m, const char *id, 
     bool is_taken = id == NULL;
     if (is_taken)
         id = m->spec->id;
+
     const char *service = m->service->label;
     size_t id_len = strlen(id);
     size_t service_len = strlen(service);
     size_t len_max = (1 + strlen(LABEL_ALL)) + (1 + id_len) + (1 + service_len) + apex->len;
     uint8_t *start = buf_reserve(out, len_max);
     uint8_t *at = start;
+
     bool may_be_reserved = id_len == strlen(LABEL_ALL) || id_len == strlen(LABEL_PEERS); /* Saves most calls. */
     if (is_taken || (may_be_reserved && label_is_reserved(id)))
         at = put_label(at, LABEL_ALL, strlen(LABEL_ALL));

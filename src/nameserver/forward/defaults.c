@@ -176,6 +176,7 @@ static enum defaults_source add_underlying(const struct defaults_memory *memory,
         order = saved_first;
     else if (memory->was_tunneled && has_left_network(memory, host))
         order = saved_last;
+
     for (size_t i = 0; i < UNDERLYING_SOURCES; i++) {
         if (!has_all_of(used, lists[order[i]])) {
             server_list_add_all(out, lists[order[i]]);

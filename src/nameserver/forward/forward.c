@@ -223,6 +223,7 @@ uint8_t *forward_waiter_adapt(struct forward *f, const struct forward_waiter *w,
         *len = forward_write_status(q, &status, f->copy);
         packet = f->copy;
     }
+
     bool adds_options = w->has_cookie || w->wants_nsid;
     if (adds_options && packet != f->copy) { /* Other waiters share the packet. */
         memcpy(f->copy, packet, *len);
@@ -232,6 +233,7 @@ uint8_t *forward_waiter_adapt(struct forward *f, const struct forward_waiter *w,
         *len = forward_add_nsid(f, packet, *len, w->limit);
     if (w->has_cookie)
         *len = forward_add_cookie(packet, *len, w->limit, w->cookie);
+
     forward_case_restore(&w->name_case, q, packet);
     forward_set_recursion_flags(packet, w->flags);
     wire_put16(packet, w->id);

@@ -115,6 +115,7 @@ static int classify_domain(const struct ini_section *s, struct config *c, struct
     for (const struct config_forward *other = forward_config(c)->domains; other < f; other++)
         if (dns_name_is_equal(&f->domain, &other->domain))
             return ini_error(s, NULL, e, "duplicate [forward] section for this domain");
+
     for (size_t i = 0; i < c->dns.n_domains; i++) {
         struct dns_name served = c->dns.domains[i];
         dns_name_fold_exact(&served);

@@ -388,6 +388,7 @@ void forward_rename_rotate(uint8_t *packet, size_t len, uint64_t seed)
             chosen = end;
         end = packet + (reader.at - packet);
     }
+
     /* Three reversals rotate the chosen record to the front. */
     reverse(begin, chosen);
     reverse(chosen, end);

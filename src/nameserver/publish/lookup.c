@@ -249,6 +249,7 @@ void publish_lookup(struct publisher *p, const struct dns_name *name, struct pub
     const struct snapshot *snap = publisher_snapshot(p);
     if (snap == NULL)
         return;
+
     bool is_static = snapshot_has_static(p->db, snap, name, false);
     const struct answer_node *node = snapshot_get(p->db, snap, name, 0);
     out->is_host = node != NULL && node->is_published && node->is_host;
@@ -264,6 +265,7 @@ void publish_lookup(struct publisher *p, const struct dns_name *name, struct pub
     out->has_supplement = supplement != NULL;
     out->has_static_srv = supplement != NULL && template_find(supplement, DNS_SRV) != NULL;
     out->may_be_covered = d->has_wildcards || d->has_cuts;
+
     char text[DNS_NAME_MAX];
     if (d->is_reverse || !relative_text(text, name, d->apex.len))
         return;

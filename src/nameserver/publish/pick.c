@@ -237,6 +237,7 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
         return err_set(e, ERR_NOTFOUND, "unknown service \"%s\"", rq->service);
     if (publish_is_withheld(p, s->folded))
         return err_set(e, ERR_NOTFOUND, "service \"%s\" has crashed this server; see `rollcall alerts`", rq->service);
+
     struct candidates c = {.service = s};
     if (!set_filters(p, rq, &c))
         return no_candidates(&c, rq, e);

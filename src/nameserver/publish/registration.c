@@ -241,6 +241,7 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
         in->region = region;
         has_changed = true;
     }
+
     char rank[RANK_SIZE];
     has_changed |= rank_host(p, *out, in, rank);
     if (!has_changed)

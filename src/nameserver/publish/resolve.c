@@ -340,6 +340,7 @@ static bool search_name(struct search *s, const struct dns_name *name)
 {
     if (pub_is_in_own_subdomain(s->p, name))
         return search_own_subdomain(s, name);
+
     s->result->cost += NAME_COST;
     uint64_t hash = hash_bytes(name->wire, name->len, s->p->key);
     for (size_t i = 0; i < s->n_visits; i++) {

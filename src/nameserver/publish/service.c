@@ -186,6 +186,7 @@ static void install_node(const struct installation *in, const struct node_plan *
     bool has_records = exists && !is_shadowed && plan->is_needed;
     if (!has_records && (in->layout & LAYOUT_ADD_ONLY) != 0)
         return;
+
     bool is_service_node = in->name->kind == NAME_SERVICE && plan->role == NODE_PLAIN;
     bool is_empty_non_terminal = is_shadowed && is_service_node && (in->layout & LAYOUT_MEMBERS) != 0;
     uint8_t n_loose = (uint8_t)(plan->name.len - in->apex->len);

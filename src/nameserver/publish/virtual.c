@@ -225,6 +225,7 @@ static bool share_out(struct virtual_search *s, uint8_t region, unsigned slots)
         lowest = c->priority;
         total += c->weight;
     }
+
     for (struct virtual_candidate *c = s->items; c < s->items + s->n; c++) {
         if (!is_in_region(c, region) || c->priority != lowest)
             continue;
@@ -270,6 +271,7 @@ static void take_part(const struct virtual_search *s, enum virtual_part part, st
         middle = n / 2 * 2 * largest;
     uint64_t from = part == VIRTUAL_SECOND_HALF ? middle : 0;
     uint64_t to = part == VIRTUAL_FIRST_HALF ? middle : UINT64_MAX;
+
     uint64_t position = 0;
     for (const struct virtual_candidate *c = s->items; c < s->items + s->n; c++) {
         uint64_t start = MAX(position, from);

@@ -186,7 +186,6 @@ void querylog_add(struct querylog *q, const struct query_entry *entry)
                 q->reader_dropped++;
             continue;
         }
-
         ranking_add(&r->rankings[BY_NAME], name.wire, name.len, q->seed);
         ranking_add(&r->rankings[BY_CLIENT], entry->address, entry->address_len, q->seed);
         if ((entry->message[3] & DNS_RCODE_MASK) == DNS_NXDOMAIN)
@@ -386,6 +385,7 @@ int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct 
         r = reader_new(q, rq, tenant_of(q, rq->client, &filter));
         r->filter = filter;
     }
+
     r->polled_ms = rq->now_ms;
     list_move(&q->readers, &r->link);
     write_reply(q, r, w);

@@ -117,7 +117,6 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
     size_t at = 0; /* Start of the next query in t->in. */
     size_t out_len = 0;
     uint64_t queries = 0;
-
     while (state == CONN_OPEN && len - at >= 2) {
         size_t query_len = wire_get16(&t->in[at]);
         if (len - at - 2 < query_len)

@@ -184,7 +184,6 @@ static void answer_all(struct udp *u, int n)
     struct answer_item items[BATCH];
     uint64_t refused = 0, sent = 0, responses = 0;
     uint64_t waiting = 0; /* Forwarded queries whose response comes later. */
-
     for (int i = 0; i < n; i++) {
         prepare_slot(u, i, &items[i]);
         refused += items[i].is_refused;
@@ -270,6 +269,7 @@ struct udp *udp_new(struct ev_loop *loop, const struct udp_options *o)
         h->msg_control = o->is_wildcard ? u->control[i] : NULL;
     }
     reset_headers(u, BATCH);
+
     ev_io_init(&u->io, on_readable, o->fd, EV_READ);
     ev_idle_init(&u->busy, on_busy);
     /* libev skips an idle watcher while events of equal or higher priority are pending, so rank it above TCP. */

@@ -60,6 +60,7 @@ static void sample_notes(struct buf *out, const struct option *row)
         buf_puts(&notes, " (requires a restart)");
     if (row->sharing != OPTION_LOCAL)
         buf_puts(&notes, " (can be shared)");
+
     const char *text = buf_cstr(&notes);
     if (text[0] != '\0')
         sample_paragraph(out, text + 1); /* skips the leading space */

@@ -135,6 +135,7 @@ int ini_error(const struct ini_section *s, const char *key, struct err *e, const
     va_end(args);
     char heading[ERR_TEXT_MAX];
     ini_heading_text(s, heading);
+
     struct ini_origin origin = s->origin;
     if (key != NULL && ini_value(s, key) != NULL) {
         origin = s->settings[row_index(s->section, key)].origin;
@@ -403,6 +404,7 @@ static char *reader_line(char *out, int cap, void *arg)
     struct ini_input *r = arg;
     if (r->rc != 0 || r->at == r->end)
         return NULL;
+
     size_t len;
     const char *line = next_line(r, &len);
     struct err reason = {.code = 0};
@@ -415,6 +417,7 @@ static char *reader_line(char *out, int cap, void *arg)
     reader_fail(r, rc, &reason);
     if (rc != 0)
         return NULL;
+
     memcpy(out, line, len);
     memcpy(out + len, "\n", 2);
     return out;

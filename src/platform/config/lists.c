@@ -40,6 +40,7 @@ int option_list(const struct option *row, const char *value, void *base, option_
         *count = 0;
         return 0;
     }
+
     size_t n = 0;
     for (const char *at = value; at != NULL; n++) {
         int rc = element_next(&at, element, e);
@@ -97,6 +98,7 @@ int config_listen_parse(const char *text, struct config_listen *out, struct err 
     out->is_v6 = parts.has_brackets;
     if (is_split && inet_pton(out->is_v6 ? AF_INET6 : AF_INET, parts.host, out->address) == 1)
         return 0;
+
     if (!is_split && colon != strchr(text, ':'))
         return err_set(e, ERR_BADARG,
                        "invalid address \"%.60s\": enclose an IPv6 address in brackets, such as [::1]:%u", text,

@@ -84,11 +84,13 @@ static int row_load(const struct ini_section *s, const struct option *row, bool 
         value = option_default(row, is_dev);
     if (value == NULL)
         return 0;
+
     const char *build_switch = disabled_by(s, row->key, value);
     if (build_switch != NULL && is_configured)
         return ini_error(s, row->key, e, "not available, because rollcalld was built with %s", build_switch);
     if (build_switch != NULL)
         return 0;
+
     struct err reason = {.code = 0};
     const struct option_type *type = row->type;
     if (ini_setting(s, row->key)->is_shared)

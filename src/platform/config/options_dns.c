@@ -118,7 +118,6 @@ static int dns_finish(const struct ini_section *s, struct config *c, struct err 
         rc = verify_zone_domains(s, c, e);
     if (rc != 0 || c->dns.region == NULL)
         return rc;
-
     if (c->n_regions == 0 && c->may_lack_regions)
         return 0;
     return verify_region(s, "region", c, label_fold(c->dns.region, region), e);

@@ -23,12 +23,14 @@ bool acl_add(struct acl *a, const struct config_network *network)
         list = a->v6;
         n = &a->n_v6;
     }
+
     struct acl_network new = {.mask = {0}};
     uint8_t mask[16] = {0};
     for (unsigned bit = 0; bit < network->prefix_len; bit++)
         mask[bit / 8] |= (uint8_t)(0x80 >> bit % 8);
     memcpy(new.mask, mask, sizeof(mask));
     memcpy(new.address, network->address, network->is_v6 ? 16 : 4);
+
     for (size_t i = 0; i < *n; i++)
         if (memcmp(&list[i], &new, sizeof(new)) == 0)
             return true;

@@ -177,7 +177,6 @@ void admission_use(struct admission *a, struct admission_entry *entry, enum admi
     uint32_t n_own = 0;
     if (own != NULL)
         n_own = own->n;
-
     if (token == NULL && n_own >= a->source_limit)
         return;
     bool needs_place = entry->tenant->rank == RANK_NEW;

@@ -343,11 +343,13 @@ int curl_loop_new(struct ev_loop *loop, long max_idle, curl_done_fn *done, void 
         curl_global_cleanup();
         return ERR_NOMEM;
     }
+
     struct curl_loop *c = xmalloc(sizeof(*c));
     *c = (struct curl_loop){.loop = loop, .multi = multi, .done = done, .arg = arg};
     ev_timer_init(&c->timer, on_timer, 0., 0.);
     c->timer.data = c;
     list_init(&c->named);
+
     curl_multi_setopt(multi, CURLMOPT_SOCKETFUNCTION, set_socket);
     curl_multi_setopt(multi, CURLMOPT_SOCKETDATA, c);
     curl_multi_setopt(multi, CURLMOPT_TIMERFUNCTION, set_timer);

@@ -264,6 +264,7 @@ static int start_resolving(struct dial *d, struct dial_lookup *l, double timeout
         ev_feed_event(d->loop, &d->io, EV_CUSTOM);
         return 0;
     }
+
     if (pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0)
         return ERR_IO;
     l->done_fd = ends[1];

@@ -523,9 +523,11 @@ int grpc_new(const struct grpc_options *o, const struct grpc_callbacks *callback
     g->scheme = o->tls != NULL ? "https" : "http";
     list_init(&g->calls);
     list_init(&g->ready);
+
     const char *name = o->server_name != NULL ? o->server_name : o->host;
     bool is_v6 = strchr(name, ':') != NULL;
     snprintf(g->authority, sizeof(g->authority), is_v6 ? "[%s]:%u" : "%s:%u", name, o->port);
+
     int rc = grpc_wire_start(g, o);
     if (rc == 0)
         rc = session_new(g);

@@ -197,12 +197,14 @@ static void check_keepalive(struct grpc *g)
         g->received_ms = now_ms; /* Idle time does not count while no call is pending. */
         return;
     }
+
     bool is_ping_pending = g->pinged_ms > g->received_ms;
     if (is_ping_pending) {
         if (now_ms - g->pinged_ms >= PING_TIMEOUT_MS)
             fail(g, ERR_UNAVAILABLE, "silent");
         return;
     }
+
     bool is_input_overdue = now_ms - g->received_ms >= PING_IDLE_MS;
     bool may_ping = g->has_responded || now_ms - g->pinged_ms >= PING_INTERVAL_MS;
     if (!is_input_overdue || !may_ping)

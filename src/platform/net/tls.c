@@ -486,6 +486,7 @@ static ssize_t translate_error(struct tls_conn *c, int rc, int os_errno, struct 
             return err_set(e, ERR_MORE, "connection closed by peer");
         return err_set(e, ERR_IO, "%s", dial_strerror(os_errno));
     }
+
     long verified = SSL_get_verify_result(c->ssl);
     if (verified != X509_V_OK && !SSL_is_init_finished(c->ssl))
         return err_set(e, ERR_IO, "invalid peer certificate: %s", X509_verify_cert_error_string(verified));

@@ -96,6 +96,7 @@ static void record_duration(struct main_loop *t, uint64_t spent_ms)
     t->iterations++;
     t->longest_ms = MAX(t->longest_ms, spent_ms);
     t->cur_max_ms = MAX(t->cur_max_ms, spent_ms);
+
     bool may_log = t->logged_ms == 0 || now_ms - t->logged_ms >= LOG_INTERVAL_MS;
     if (spent_ms > SLOW_ITERATION_MS && may_log) {
         t->logged_ms = now_ms;
@@ -185,9 +186,11 @@ struct main_loop *main_loop_new(struct ev_loop *loop, const struct main_loop_cal
         slices_init(&t->slices[kind]);
     t->slices[SLICES_REQUEST].is_full = callbacks->is_full;
     t->slices[SLICES_REQUEST].arg = callbacks->arg;
+
     lease_clock_init(&t->clock, clock_mono_ms());
     read_clocks(t);
     t->minute_ms = t->time.mono_ms;
+
     ev_prepare_init(&t->prepare, on_prepare);
     ev_prepare_start(loop, &t->prepare);
     ev_check_init(&t->check, on_check);

@@ -87,6 +87,7 @@ static void warn_of_conflicts(const struct container *c)
         if (t->project[0] != '\0' && own->project[0] != '\0' && strcmp(t->project, own->project) != 0)
             other_project = other->name;
     }
+
     if (same_address != NULL)
         log_event(LOG_LEVEL_WARN, "replicas_share_address", "service", own->service, "container", c->name, "other",
                   same_address, "impact", "only clients that use SRV records learn their ports", "fix",

@@ -173,7 +173,6 @@ static void on_summary(void *arg, struct engine_link *engine, const json_t *summ
     const char *id = object_text(summary, "Id");
     bool is_known;
     struct container *c = claim(all, engine, id, &is_known);
-
     /* Only an inspection shows registrator's variables. The second listing does not delay the registrations. */
     bool inspects_all = engine->n_listings == (all->table.options.is_dry_run ? 1 : 2);
     bool is_relevant = labels_are_relevant(json_object_get(summary, "Labels"), all->table.options.compose);

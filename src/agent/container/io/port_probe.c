@@ -65,6 +65,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int revents)
         finish(p, recv(p->fd, &byte, 1, 0) > 0 ? PORT_OPEN : PORT_CLOSED);
         return;
     }
+
     int error = 0;
     socklen_t len = sizeof(error);
     if (getsockopt(p->fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0)

@@ -129,6 +129,7 @@ static enum http_outcome report(struct http_call *call, enum check_status status
 {
     if (call->step != HTTP_STEP_START)
         return finish_report(call);
+
     uint16_t check;
     const struct instance *i = http_ids_check_or_sole(call, call->args[0], status, &check);
     if (i == NULL)

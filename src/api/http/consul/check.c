@@ -68,7 +68,6 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
 {
     char id[HTTP_ID_MAX];
     http_service_id(i, id);
-
     if (i->drains != 0 || i->verdict.state == STATE_MAINTENANCE) {
         snprintf(out->id, sizeof(out->id), "_service_maintenance:%.512s", id);
         snprintf(out->name, sizeof(out->name), "Service Maintenance Mode");

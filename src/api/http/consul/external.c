@@ -149,6 +149,7 @@ static int read_service(const struct http_call *call, json_t *body, const struct
     int rc = consul_draft_read(d, consul_member(body, "service"), "service");
     if (rc != 0)
         return rc;
+
     const struct instance *sibling = NULL;
     const char *node_address = f->address.text;
     if (f->skips_node.text != NULL) {
@@ -162,6 +163,7 @@ static int read_service(const struct http_call *call, json_t *body, const struct
     }
     if (node_address == NULL)
         return err_set(&d->error, ERR_BADARG, "Must provide node and address");
+
     rc = consul_draft_merge(d, call, node_address, false);
     if (rc != 0)
         return rc;
@@ -322,6 +324,7 @@ static int prepare_node_update(struct http_call *call, json_t *body, struct cons
     }
     if (stale == NULL || call->n_writes > n_instances)
         return 0;
+
     d->omits_node_meta = true;
     rc = consul_draft_copy(d, stale, NULL);
     if (rc != 0)

@@ -194,6 +194,7 @@ static void index_instance(struct http_ids *ids, struct instance *i)
         if (kind_of(m, &kind))
             add_entry(ids, i, kind, m->value);
     }
+
     const char *node = recorded_node(spec);
     if (node != NULL)
         add_entry(ids, i, ENTRY_NODE, node);
@@ -392,11 +393,13 @@ static void consider_candidate(struct id_search *s, struct instance *i)
     uint16_t ignored;
     if (s->check_id != NULL && !http_has_check(i, s->check_id, &ignored))
         return;
+
     bool may_write = http_is_allowed(call, RIGHT_WRITE, i->service->name);
     if (may_be_sole && may_write) {
         s->is_ambiguous[RANK_SOLE] = s->best[RANK_SOLE] != NULL && s->best[RANK_SOLE] != i;
         s->best[RANK_SOLE] = i;
     }
+
     if (rank == RANK_NONE)
         return;
     if (!may_write) {

@@ -85,6 +85,7 @@ static void parse_member(struct regex_parser *p, uint64_t state, bool is_in_brac
         p->at += 2;
         return;
     }
+
     int low = parse_literal(p);
     int high = low;
     bool is_range = is_in_brackets && p->at[0] == '-' && p->at[1] != ']';
@@ -94,6 +95,7 @@ static void parse_member(struct regex_parser *p, uint64_t state, bool is_in_brac
     }
     if (high < low)
         p->is_invalid = true;
+
     for (int c = low; c <= high; c++) {
         p->re->accepts[c] |= state;
         if (p->ignores_case && ascii_is_letter(c))

@@ -177,6 +177,7 @@ enum http_outcome consul_run_registration(struct http_call *call, enum consul_wr
         if (body == NULL)
             return HTTP_RESPONDED;
     }
+
     struct consul_draft d;
     consul_draft_init(&d);
     enum http_outcome outcome;
@@ -238,11 +239,13 @@ static int prepare_check(struct http_call *call, json_t *body, struct consul_dra
         return rc;
     if (c.service_id == NULL)
         return err_set(&d->error, ERR_BADARG, "Missing ServiceID: node-level checks are not supported");
+
     const struct instance *i = http_ids_service(call, NULL, c.service_id);
     if (i == NULL) {
         d->status = 500;
         return err_set(&d->error, ERR_BADARG, "ServiceID \"%.200s\" does not exist", c.service_id);
     }
+
     if (c.id == NULL)
         c.id = c.name;
     rc = consul_draft_copy(d, i, NULL);

@@ -72,11 +72,13 @@ enum http_outcome consul_kv(struct http_call *call)
     struct json j;
     if (is_root && !lists_keys && http_param(call, "recurse") == NULL)
         return http_fail(call, 400, "Missing key name");
+
     if (http_client_index(call) >= KV_INDEX) {
         bool must_wait = http_prepare_wait(call, TOPIC_SERVICE, NO_SERVICE);
         if (must_wait)
             return HTTP_WAIT;
     }
+
     consul_begin(call, KV_INDEX, &j);
     if (is_root && lists_keys) {
         buf_puts(j.out, "[]");

@@ -100,6 +100,7 @@ static ssize_t pull(void *arg, void *to, size_t cap)
             return n;
         h->reads_left = 0;
     }
+
     if (!handshake_is_waiting(&p->handshake)) {
         MHD_suspend_connection(p->connection);
         handshake_wait(&h->handshakes, &p->handshake, p->fd, EV_READ, p->admission.source);

@@ -339,6 +339,7 @@ static enum http_outcome list_assignments(struct http_call *call, const json_t *
         http_response_begin(call, 304, NULL);
         return HTTP_RESPONDED;
     }
+
     struct json j;
     api_begin(call, &j);
     return http_list_service(call, &kind, NULL);

@@ -163,9 +163,11 @@ enum http_outcome api_events(struct http_call *call)
         return http_fail(call, 400, "%s", e.text);
     if (!http_is_allowed(call, service != NULL ? RIGHT_READ : RIGHT_ANY, service))
         return http_fail(call, 403, "Permission denied");
+
     http_response_begin(call, 200, "text/event-stream");
     http_response_header(call->response, "Cache-Control", "no-store");
     http_response_header(call->response, "X-Accel-Buffering", "no");
+
     struct sse_stream *sse = xcalloc(1, sizeof(*sse));
     uint32_t jitter_ms = rng_below(&call->server->rng, KEEPALIVE_MS / 8); /* spreads out the streams */
     sse->call = call;

@@ -132,7 +132,6 @@ static void collect_services(const struct http_call *call)
     struct alert *position = NULL;
     const struct alert_event *vanished;
     uint64_t n_readable = 0;
-
     for (const struct service *s = registry_each(registry, NULL); s != NULL; s = registry_each(registry, s)) {
         if (!http_is_allowed(call, RIGHT_READ, s->name))
             continue;

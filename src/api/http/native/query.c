@@ -118,6 +118,7 @@ static bool may_read_word(struct http_call *call, const char *word, size_t len)
     CSTR_COPY_N(text, word, len);
     if (dns_name_parse(text, &name, NULL) != 0)
         return true;
+
     dns_name_fold_exact(&name);
     publish_strip_own_subdomain(call->server->deps->publisher, &name);
     publish_lookup(call->server->deps->publisher, &name, &match);

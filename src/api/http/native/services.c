@@ -172,6 +172,7 @@ static enum http_outcome run_write(struct http_call *call, struct event ev)
         call->event = ev;
         return HTTP_EVENT;
     }
+
     if (call->result->u.reply.code != 0)
         return http_fail(call, status_of(call->result->u.reply.code), "%s", call->result->u.reply.text);
     api_begin(call, &j);

@@ -253,6 +253,7 @@ struct protocol_server *protocol_server_new(const struct protocol_module_deps *d
     c->core = deps->core;
     c->operators = deps->daemon.operators;
     c->request_tag = core_add_reply_handler(deps->core, on_reply, c);
+
     c->shared = (struct command_server){
         .registry = parts->registry,
         .host_instances = parts->host_instances,
@@ -273,6 +274,7 @@ struct protocol_server *protocol_server_new(const struct protocol_module_deps *d
         .notify = deps->alerting->notify,
         .is_starting = deps->cluster != NULL,
     };
+
     c->free_slot = NO_SLOT;
     list_init(&c->dirty);
     list_init(&c->watching);

@@ -197,6 +197,7 @@ static void on_ready(struct ev_loop *loop, ev_io *io, int events)
         if (!conn_detect_tls(c))
             return;
     }
+
     /* The buffer holds a whole TLS record, so no input remains in OpenSSL, where the event loop would miss it. */
     n = transport_read(io->fd, c->tls, server->read_buffer, sizeof(server->read_buffer), NULL);
     if (n > 0 && !c->is_ending)
@@ -292,6 +293,7 @@ static void close_or_linger(struct conn *c)
         conn_release(c);
         return;
     }
+
     if (list_is_empty(&c->closing)) {
         c->linger_until_ms = server->shared.time->mono_ms + CONN_LINGER_MS;
         list_push(&server->lingering, &c->closing);

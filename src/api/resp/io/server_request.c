@@ -208,9 +208,11 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
     call.argv = rq->args;
     call.argc = rq->n;
     call.reply = conn_writer(c, out);
+
     c->server->counts.requests++;
     outcome = command_run(cmd, &call);
     access_note_request(&c->client.access, call.server->time->mono_ms);
+
     if (outcome == COMMAND_EVENT && call.event.type == EVENT_REPORT && is_abandoned(c)) {
         command_event_release(&call.event); /* The client may have sent a newer result to another node. */
         conn_abort(c);
@@ -227,6 +229,7 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
         run_task(c, outcome, &call);
         return;
     }
+
     reply_end(c, out, mark);
     if (outcome == COMMAND_CLOSE)
         c->is_ending = true;

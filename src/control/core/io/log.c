@@ -100,6 +100,7 @@ static void log_override(const struct setting_change *change)
     const struct actor by = actor_or_empty(change->actor);
     if (o.target != OVERRIDE_HOST && !admit_change(o.service, NULL, &by))
         return;
+
     const char *event = setting_event_name(change->setting);
     switch (o.target) {
     case OVERRIDE_INSTANCE:
@@ -142,12 +143,14 @@ static void log_change(const struct registry_change *x)
     if (is_first_instance && !service_name_is_in_dns(s->name) && log_admit("kind", "service_hidden"))
         log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "reason",
                   "a service whose name contains a dot is not served in DNS", NULL);
+
     if (log_get_level() < LOG_LEVEL_INFO && x->instance != NULL)
         return;
     const struct instance_spec *d = x->new_spec != NULL ? x->new_spec : x->old_spec;
     const struct actor by = actor_or_empty(x->actor);
     if (has_log_line(x) && !admit_change(s->name, d, &by))
         return;
+
     const char *kind = change_kind_name(x->kind);
     char text[ADDRESS_TEXT_MAX];
     switch (x->kind) {

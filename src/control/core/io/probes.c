@@ -219,10 +219,12 @@ static bool is_misdirected(const struct probes *p, const struct probe_job *job)
         host = spec_meta(job->spec, META_NODE_ADDRESS);
     if (host == NULL)
         return false;
+
     bool is_users_check =
         job->check_spec->has_tag || spec_is_checked_by_server(job->spec, job->instance->service->policy.check);
     if (is_users_check)
         return false;
+
     const char *target = spec_target(job->spec, job->resolved, address);
     if (strcmp(host, nodes_own_host(p->deps.nodes)) == 0 || strcmp(host, target) == 0 || host_is_loopback(host))
         return false;

@@ -181,6 +181,7 @@ static bool replace_connection(struct persistent_entry *entry, uint64_t elapsed_
     release(entry, &entry->kept);
     list_splice(&entry->kept, &entry->opened);
     entry->wait_ms = WAIT_MIN_MS + elapsed_ms + elapsed_ms / 4;
+
     if (is_concurrent)
         return false;
     if (entry->stage == STAGE_TEST || !may_test(entry)) {

@@ -267,6 +267,7 @@ static void on_dialled(void *arg, int fd, int os_errno, const char *reason)
             finish(x, result_of_errno(os_errno, reason));
         return;
     }
+
     ev_io_set(&x->io, fd, 0);
     x->connected_ms = clock_mono_ms();
     bool is_udp = x->spec->type == CHECK_UDP;

@@ -227,7 +227,6 @@ static void on_ended(void *arg, const struct grpc_end *end)
         snprintf(text, sizeof(text), "the gRPC health status is neither SERVING nor NOT_SERVING");
     else
         snprintf(text, sizeof(text), "gRPC status %d", (int)end->status);
-
     struct probe_result result = result_error(text);
     if (status == NO_STATUS && end->status != GRPC_UNIMPLEMENTED)
         result.detail = end->reason;

@@ -198,6 +198,7 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
         t->open_errno = errno;
         return CURL_SOCKET_BAD;
     }
+
     if (t->persistent != NULL)
         persistent_add_socket(t->persistent, t->fd);
     t->is_unanswered = false;
@@ -351,6 +352,7 @@ static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_
     t->connect.is_late = false;
     t->open_errno = 0;
     t->error[0] = '\0';
+
     if (get_or_create_shard(n, &t->request, &t->loop) != 0)
         return ERR_NOMEM;
     if (!request_apply(&t->request, t->easy))
@@ -502,12 +504,14 @@ static void start_test(struct probe_net *n, const struct probe_transfer *t, long
         persistent_cancel(t->persistent);
         return;
     }
+
     uint64_t now_ms = clock_mono_ms();
     list_push(&n->running, &test->link);
     test->persistent = t->persistent;
     test->tested_status = http_status;
     test->must_reconnect = true;
     test->deadline_ms = now_ms + TEST_TIMEOUT_MS;
+
     test->request = (struct probe_request){.spec = t->request.spec, .target = t->request.target};
     int rc = request_init(&test->request);
     if (rc == 0)
@@ -601,7 +605,6 @@ int probe_net_start(struct probe_net *n, const struct probe_job *job, const stru
         watch_connect(n, t, job);
         return 0;
     }
-
     transfer_release(n, t);
     return err_set(e, rc, "cannot start the request: %s", rc == ERR_NOMEM ? "out of memory" : "invalid URL");
 }

@@ -536,9 +536,9 @@ void notify_module_start(struct alerting *n, const struct notify_module_deps *de
                                                .submit = on_submit,
                                                .minute = on_minute,
                                                .log_silence = log_silence};
-
     const struct notifiers_deps notifiers = {.loop = deps->loop, .sender = deps->node_name, .sent = on_sent, .arg = n};
     n->deps = *deps;
+
     n->certificates.report = report_certificate;
     n->certificates.arg = n;
     n->certificates.node = deps->node_name;

@@ -426,6 +426,7 @@ static bool set_webhook(struct transfer *t)
         return false;
     if (!set_webhook_login(t))
         return false;
+
     const struct buf *body = &t->delivery->body;
     const char *method = NULL; /* POST */
     if (t->delivery->notifier->config->format == CONFIG_FORMAT_MATRIX)

@@ -93,7 +93,6 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
     int fd = openat(dir, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
     if (fd < 0 && errno == ENOENT)
         return ERR_NOTFOUND;
-
     buf_init(&text, SERVICE_FILE_MAX);
     int rc;
     if (fd < 0) {

@@ -173,6 +173,7 @@ static void finish_group(struct sqlite_store *s, struct queue *group, bool is_co
     } else {
         kv_merge_older(&s->kv_pending, &s->kv_in_flight);
     }
+
     s->group = NULL;
     while (group->n > 0) {
         struct sqlite_write *w = queue_pop(group);
@@ -519,7 +520,6 @@ static size_t abandon_forced_writes(struct sqlite_store *s, struct store_update 
     size_t n = 0;
     struct queue others;
     queue_init(&others);
-
     for (struct sqlite_write *w = s->group; w != NULL && n < cap; w = w->next) {
         if (!w->is_forced || w->is_abandoned)
             continue;

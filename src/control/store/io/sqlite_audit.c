@@ -122,6 +122,7 @@ static bool check_row(const struct sqlite_row *row, bool is_intact, void *arg)
                row->fields[COLUMN_KEY].bytes);
         return true;
     }
+
     a->key_sum += entry_hash(&row->fields[COLUMN_SEQ], &row->fields[COLUMN_KEY]);
     if (row->table == TABLE_TOTAL) {
         read_total(a->result, row);

@@ -52,7 +52,6 @@ static int insert_instance(struct sqlite_writer *w, const struct sqlite_copy_row
         .priority = spec->priority,
         .lease_ms = spec->lease_ms,
     };
-
     buf_reset(scratch);
     spec_text_write(spec, scratch);
     if (scratch->len > 0)

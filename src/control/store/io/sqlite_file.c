@@ -348,6 +348,7 @@ int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes,
         rc = begin_transaction(f, e);
     if (rc != 0)
         return rc;
+
     int code = SQLITE_OK;
     for (const struct sqlite_write *w = writes; w != NULL && code == SQLITE_OK; w = w->next) {
         if (w->hold_ms > 0)
@@ -375,6 +376,7 @@ static int commit_heartbeat(struct sqlite_file *f, uint64_t revision, struct err
     int rc = begin_transaction(f, e);
     if (rc != 0)
         return rc;
+
     const struct sqlite_heartbeat heartbeat = {.wall_ms = clock_wall_us() / 1000,
                                                .mono_ms = clock_mono_ms(),
                                                .revision = revision + REVISION_RESERVE,
@@ -384,6 +386,7 @@ static int commit_heartbeat(struct sqlite_file *f, uint64_t revision, struct err
     bool should_purge = !f->has_heartbeat || f->n_new_holds > f->n_holds + HOLDS_PURGE_MIN;
     if (code == SQLITE_OK && should_purge)
         code = sqlite_purge_holds(&f->writer, &n_holds);
+
     rc = end_transaction(f, code, f->mark.commit_number, e);
     if (rc == 0 && should_purge) {
         f->n_holds = n_holds;

@@ -277,11 +277,13 @@ static int lock_and_inspect(struct sqlite_database *d, const char *path, struct 
         return rc;
     if (!is_new && access(d->path, R_OK) != 0)
         return sqlite_path_error(d->path, e);
+
     d->is_read_only = sqlite_database_check_writable(d->path, &d->write_error) != 0;
     bool had_lock_file = sqlite_lock_exists(d->path);
     rc = sqlite_lock_take(d->path, d->is_read_only, &d->lock_fd, e);
     if (rc != 0)
         return rc;
+
     prior->has_wal = sqlite_has_wal(d->path);
     d->was_left_open = prior->has_wal;
     prior->has_mark = sqlite_lock_read_mark(d->lock_fd, &prior->mark);

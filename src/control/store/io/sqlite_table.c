@@ -227,6 +227,7 @@ static int scan_all(struct scan *s)
             break;
         if (!sqlite_is_corrupt(code))
             return code;
+
         int64_t failed_seq = seek(s, s->next_seq);
         if (failed_seq < 0) {
             s->next_seq = skip_pages(s, s->next_seq);

@@ -46,6 +46,7 @@ static void reconcile(struct reconciler *m, const struct pending_import *item)
     const struct instance *existing = registry_find(core_deps(m->core)->registry, item->service, item->id);
     if (existing != NULL && !owns(m, existing->spec)) /* A direct registration takes precedence. */
         return;
+
     const struct import_instance *key = m->import != NULL ? import_find(m->import, item->service, item->id) : NULL;
     struct instance_spec *desired = key != NULL ? spec_ref(key->spec) : NULL;
     if (m->amend != NULL)

@@ -168,6 +168,7 @@ struct registry_setting override_encode(const struct override *o, struct overrid
     enum { FIXED_BYTES_MAX = 110 }; /* the names of all fields, their separators, three numbers and an answer mode */
     _Static_assert(FIXED_BYTES_MAX + OVERRIDE_TOKEN_MAX + OVERRIDE_REASON_MAX < OVERRIDE_VALUE_SIZE, "a value fits");
     key_of(o, buffers->key);
+
     char *end = buffers->value;
     if (o->has_weight)
         end += sprintf(end, "weight %u\n", o->weight);
@@ -181,6 +182,7 @@ struct registry_setting override_encode(const struct override *o, struct overrid
         end += sprintf(end, "token %s\n", o->token);
     if (o->has_reason)
         end += sprintf(end, "reason %s", o->reason);
+
     return (struct registry_setting){
         .kind = SETTING_OVERRIDE, .key = buffers->key, .value = buffers->value, .len = (size_t)(end - buffers->value)};
 }
@@ -236,6 +238,7 @@ static int parse_with_key(const char *key, const struct override_request *q, str
     if (name == NULL)
         return err_set(e, ERR_FORMAT, "invalid key");
     const char *id = cut(name, '/');
+
     int rc;
     if (strcmp(target, target_names[OVERRIDE_HOST]) == 0)
         rc = override_parse(NULL, name, q, out, e);
@@ -264,6 +267,7 @@ int override_decode(const struct registry_setting *s, struct override *out, stru
 {
     if (s->value == NULL)
         return parse_with_key(s->key, &(struct override_request){.is_off = true}, out, e);
+
     char text[OVERRIDE_VALUE_SIZE];
     if (s->len >= sizeof(text) || memchr(s->value, '\0', s->len) != NULL)
         return err_set(e, ERR_FORMAT, "the value is too long or contains a NUL byte");
@@ -278,6 +282,7 @@ int override_decode(const struct registry_setting *s, struct override *out, stru
     rc = parse_with_key(s->key, &q, out, e);
     if (rc != 0)
         return rc;
+
     if (strlen(token) > OVERRIDE_TOKEN_MAX)
         return err_set(e, ERR_FORMAT, "the token name exceeds %d bytes", OVERRIDE_TOKEN_MAX);
     strcpy(out->token, token);

@@ -40,7 +40,6 @@ const struct override *override_find_drain(const struct instance *i)
     const struct registry *r = registry_of(i->service);
     const struct override *drain = NULL;
     char text[ADDRESS_TEXT_MAX];
-
     const char *node = spec_local_node(i->spec);
     if (node != NULL)
         drain = find_drain_by_name(r, node);

@@ -332,10 +332,12 @@ void quota_reserve(struct registry *r, struct op *op)
         reserve_health(r, op);
     if (!find_writer(r, &op->actor, &w) || !is_requested_change(op))
         return;
+
     const struct instance_spec *spec = op->spec != NULL ? op->spec : e->pub.spec;
     reserved->writer = w.account;
     reserved->write_bytes = (uint32_t)storage_of_record(spec);
     reserved->writer->writing_bytes += reserved->write_bytes;
+
     if (op->cause != OP_REGISTER)
         return;
     reserved->author = account_get(&r->accounts, spec_token(spec));

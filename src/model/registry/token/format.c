@@ -97,6 +97,7 @@ static bool decode_value(const struct registry_setting *s, struct stored_token *
         return true;
     if (!ascii_has_prefix(state, VALID))
         return false;
+
     const char *rights = state + strlen(VALID);
     out->rights = s->value + (rights - text);
     out->rights_len = strlen(rights);

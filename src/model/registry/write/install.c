@@ -30,6 +30,7 @@ static int previous_check(const struct instance_spec *old_source, const struct i
 {
     if (old_source == NULL)
         return -1;
+
     char new_buffer[CHECK_ID_SIZE], old_buffer[CHECK_ID_SIZE];
     const char *new_id = spec_check_id(check_source, k, new_buffer);
     bool may_match_by_text = !repeats_earlier_check(check_source, k);

@@ -33,6 +33,7 @@ static void resize(struct template_cache *c, uint32_t n)
     c->entries = (void *)((after_header + BUCKET_SIZE - 1) / BUCKET_SIZE * BUCKET_SIZE);
     c->mask = n - 1;
     memset(c->entries, 0, n * BUCKET_SIZE);
+
     if (old.memory == NULL)
         return;
     for (size_t i = 0; i < (old.mask + (size_t)1) * CACHE_WAYS; i++) {

@@ -49,6 +49,7 @@ void answer_db_free(struct answer_db *db)
     retire_free_all(&db->batch);
     retire_free_all(&db->rcu.waiting);
     member_index_fini(&db->members);
+
     for (unsigned i = 0; i < db->n_readers; i++) {
         struct answer_reader *r = db->readers[i];
         cache_fini(&r->cache);
@@ -57,6 +58,7 @@ void answer_db_free(struct answer_db *db)
         buf_fini(&r->scratch.members);
         free(r);
     }
+
     free(db->readers);
     free(db->host);
     free(db);

@@ -346,6 +346,7 @@ size_t member_index_guess(const struct member_index *a, const uint32_t *hashes, 
         if (b != NULL)
             __builtin_prefetch(&b->words[home_slot(b, key_in_shard(hashes[i]))]);
     }
+
     size_t n_found = 0;
     for (size_t i = 0; i < n; i++) {
         struct index_cursor probe = probe_begin(block_of(a, hashes[i]), key_in_shard(hashes[i]));

@@ -178,7 +178,6 @@ static size_t next_slot(const struct spillover_plan *p, size_t from, const uint8
     int64_t max_deficit = 0;
     size_t best = p->n; /* None yet. */
     size_t lightest = p->n;
-
     for (size_t to = 0; to < p->n; to++) {
         if (p->healthy[to] == 0)
             continue;
@@ -214,6 +213,7 @@ static void assign_slots(const struct spillover_plan *p, uint8_t *shares)
             left[from] -= slots;
         }
     }
+
     for (size_t from = 0; from < p->n; from++) {
         for (; p->expected[from] > 0 && left[from] > 0; left[from]--) {
             size_t to = next_slot(p, from, &shares[from * p->n], load);

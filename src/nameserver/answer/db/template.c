@@ -211,7 +211,6 @@ static void fill_ring(struct template_group *g, const struct template_plan *p, c
             at[i] = (uint32_t)(to - ring);
         to = put_rr(to, head, &rrs[i], bytes + rrs[i].rdata);
     }
-
     layout->bytes = to;
     double_ring(layout, ring, at, plan->n);
 }
@@ -342,7 +341,6 @@ static void *template_fill(const struct template_plan *p, size_t offset, size_t 
     /* A static RRset fits in a DNS message. A registered name has one, of at most WRR_MEMBERS records of some 3 kB. */
     must(at.end <= UINT32_MAX);
     *size = offset + at.end;
-
     uint8_t *block = xmalloc(*size);
     uint8_t *base = block + offset;
     struct response_template *t = (void *)base;

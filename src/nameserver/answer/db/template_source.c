@@ -106,6 +106,7 @@ static void append_balance_set(struct template_source *s, struct template_rr *rr
     struct balance_set *b = (void *)(s->bytes.data + s->bytes.len);
     size_t inputs_at = (s->bytes.len + size + align) / align * align;
     struct balance_input *inputs = (void *)(s->bytes.data + inputs_at);
+
     *b = (struct balance_set){.n = n, .len = (uint8_t)rrs->rdata_len, .is_v4_only = is_v4_only};
     for (uint32_t i = 0; i < n; i++)
         inputs[i] = (struct balance_input){.address = balance_address(s->bytes.data + rrs[i].rdata, b->len),

@@ -423,6 +423,7 @@ static double sleep_s(const struct resolver *r)
     uint64_t now_ms = clock_mono_ms();
     if (!list_is_empty(&r->completed) || next_ms <= now_ms)
         return 0.;
+
     double min_s = SLEEP_MAX_S;
     if (next_ms != UINT64_MAX)
         min_s = (double)(next_ms - now_ms) / 1e3;

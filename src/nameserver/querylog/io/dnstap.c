@@ -66,6 +66,7 @@ static const char *target_error(const char *target)
             return "the path is too long for a socket";
         return NULL;
     }
+
     struct stat st;
     bool exists = lstat(path, &st) == 0;
     if (exists && !S_ISREG(st.st_mode))

@@ -97,6 +97,7 @@ static int files_add_drop_ins(struct files *f, const char *directory, struct err
     int n = scandir(directory, &entries, is_drop_in, compare_names);
     if (n < 0)
         return err_set(e, ERR_IO, "cannot read %s: %s", directory, strerror(errno));
+
     int rc = 0;
     if (n > CONFIG_DROP_INS_MAX)
         rc = err_set(e, ERR_LIMIT, "%s has too many files: at most %d", directory, CONFIG_DROP_INS_MAX);

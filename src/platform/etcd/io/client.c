@@ -211,6 +211,7 @@ static int apply_options(struct etcd_client *c, const struct etcd_client_options
     bool has_password = o->password != NULL;
     if (has_user != has_password)
         return err_set(e, ERR_BADARG, "etcd authentication requires both a user and a password");
+
     if (has_user) {
         c->user = xstrdup(o->user);
         c->password = xstrdup(o->password);
@@ -250,6 +251,7 @@ int etcd_client_new(const struct etcd_client_options *o, struct etcd **out, stru
     ev_timer_init(&c->reject, on_reject, 0., 0.);
     c->dispatch.data = c;
     c->reject.data = c;
+
     int rc = apply_options(c, o, e);
     if (rc != 0) {
         etcd_client_free(&c->etcd);
@@ -265,6 +267,7 @@ void etcd_client_free(struct etcd *e)
     struct etcd_client *c = (struct etcd_client *)e;
     if (c == NULL)
         return;
+
     etcd_rpc_free_all(c);
     ev_timer_stop(c->loop, &c->dispatch);
     ev_timer_stop(c->loop, &c->reject);

@@ -119,6 +119,7 @@ static void on_failure(struct etcd_rpc *r, const struct grpc_end *end)
     }
     if (r->caller.method->is_bulk_read && strcmp(end->reason, GRPC_TOO_LARGE) == 0)
         code = ERR_SPACE;
+
     bool is_leader_suspect = code == ERR_UNAVAILABLE && r->needs_leader;
     if (may_retry(r, end, code)) {
         move_to_waiting(r);
@@ -190,7 +191,6 @@ static void send_rpc(struct etcd_rpc *r, struct etcd_endpoint *p)
     const struct etcd_method *method = r->caller.method;
     struct grpc_header headers[GRPC_HEADERS_MAX];
     struct grpc_request request = {.path = method->path, .message = r->message, .len = r->len, .headers = headers};
-
     uint64_t now_ms = clock_mono_ms();
     if (method->on_message != NULL) {
         request.is_stream = true;

@@ -285,7 +285,6 @@ bool hostnet_follow_listeners(const struct hostnet *h, struct hostnet_listeners 
             *choice = (struct hostnet_choice){.basis = HOSTNET_BY_MEMORY, .ip = *previous};
         return is_previous_away;
     }
-
     *choice = (struct hostnet_choice){.basis = HOSTNET_BY_LISTENER, .ip = c.best->ip, .link = c.best->link};
     if (c.rival != NULL)
         choice->rival = c.rival->ip;

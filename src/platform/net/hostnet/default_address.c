@@ -96,6 +96,7 @@ bool default_address_update(struct default_address *a, const struct hostnet *h, 
     } else {
         choose(a, h, o);
     }
+
     strcpy(a->for_local_clients, a->text);
     a->for_local_clients[strcspn(a->text, ",")] = '\0';
     if (is_loopback_only(o) && !a->is_configured)

@@ -87,12 +87,14 @@ static void load_kept_address(struct hostnet_monitor *m)
         m->kept = hostnet_ip_parse(text);
         return;
     }
+
     (void)choose_address(m);
     const struct hostnet_ip absent = {.len = 0}, earlier = hostnet_choose(&m->current, &absent).ip;
     bool is_in_use = !m->address.is_configured && !host_is_loopback(m->address.for_local_clients);
     bool must_keep = m->deps.has_run_before && is_in_use;
     if (must_keep)
         hostnet_ip_text(&earlier, text);
+
     /* Without the file, every later start would look like an upgrade. */
     if (file_replace(path, text, strlen(text), 0640, FILE_SYNC) != 0)
         log_event(LOG_LEVEL_WARN, "address_not_saved", "file", path, "reason", strerror(errno), "impact",
