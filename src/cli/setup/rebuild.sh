@@ -102,18 +102,20 @@ load_backup() {
 
 list_starting_services() { as_admin ls --json | jq -r '[.[] | select(.states.starting) | .name] | join(" ")'; }
 
-# Prints INVITATION/HOST_NAME for the application hosts that have leased instances in the backup. Several hosts may
-# share an invitation. HOST_NAME is empty unless an agent has given one that can identify its host.
+# Prints NAME HOST_NAME for the application hosts that have leased instances in the backup. Several hosts may share
+# the NAME of an invitation. HOST_NAME is "-" unless an agent has given one that can identify its host.
 list_leasing_hosts() {
-    jq -r "$jq_authors"'.services[] | select(.lease) | "\(token)/\(.host_name // "" | ascii_downcase)"' "$restoring" |
-        sed -n 's|/localhost$|/|; s|^host-\([^./]*\)[^/]*|\1|p' | sort -u |
-        grep -v -f <(list_hosts | awk '$2 == "server" { print "^" $1 "/" }') || :
+    jq -r "$jq_authors"'
+        def invitation: token // "" | select(startswith("host-")) | ltrimstr("host-") | split(".")[0];
+        def host_name: .host_name // "-" | ascii_downcase | sub("^localhost$"; "-");
+        .services[] | select(.lease) | "\(invitation) \(host_name)"' "$restoring" |
+        sort -u | grep -v -f <(list_hosts | awk '$2 == "server" { print "^" $1 " " }') || :
 }
 
 # Prints both of those forms for each agent.
-list_returned_hosts() { list_agents | awk '{ print $1 "/"; print $1 "/" tolower($5) }'; }
+list_returned_hosts() { list_agents | awk '{ print $1, "-"; print $1, tolower($5) }'; }
 
-name_hosts() { sed 's|/$||; s|.*/||' <<<"$1" | sort -u | xargs; } # LINES of list_leasing_hosts
+name_hosts() { awk '{ print ($2 == "-" ? $1 : $2) }' <<<"$1" | sort -u | xargs; } # LINES of list_leasing_hosts
 
 # The restored leases of a host end unless its agent finds this server. The list of absent hosts only shrinks, which
 # bounds the wait.

@@ -85,6 +85,18 @@ def test_a_rebuilt_server_sends_no_empty_response(boot):
     assert "Nothing has changed" in a.run(RESTORE).stderr
 
 
+def restore_at_new_address(boot, server):
+    """Returns a new machine on which the restore of a backup of `server` runs in the background."""
+    new = reinstall(boot, server, *save(server))
+    change_address(new)
+    new.run(f"setsid bash -c '{RESTORE}; echo status $?' </dev/null &>/run/init.log &")
+    return new
+
+
+def restore_output(server):
+    return server.path("/run/init.log").read_text()
+
+
 def begin_rebuild_at_new_address(boot):
     """Returns the new server and a host with the service web, once the restored lease of its instance has ended."""
     a, app = boot("a", "app")
@@ -94,10 +106,8 @@ def begin_rebuild_at_new_address(boot):
     serve(a, "lost", 80)
     wait_until(lambda: app.resolve(a, "web") and app.resolve(a, "lost"))
 
-    a = reinstall(boot, a, *save(a))
-    change_address(a)
-    a.run(f"setsid bash -c '{RESTORE}; echo status $?' </dev/null &>/run/init.log &")
-    wait_until(lambda: "for the agents of: app\n" in a.path("/run/init.log").read_text())
+    a = restore_at_new_address(boot, a)
+    wait_until(lambda: "for the agents of: app\n" in restore_output(a))
     wait_until(lambda: app.address not in a.attempt("rollcall ls web").stdout)
     return a, app
 
@@ -109,17 +119,14 @@ def test_a_rebuild_at_a_new_address_waits_for_a_late_refresh(boot):
     responses = watch_responses(app, a, "web")
 
     app.run(f"rollcall cluster refresh {NEW_ADDRESS}")
-    wait_until(lambda: "status 0" in a.path("/run/init.log").read_text())
+    wait_until(lambda: "status 0" in restore_output(a))
     assert wait_until(responses) == {"1"}
-    assert "out of DNS" not in a.path("/run/init.log").read_text()
+    assert "out of DNS" not in restore_output(a)
 
 
 @pytest.mark.costly
 @pytest.mark.seconds(120)
 def test_a_rebuild_waits_for_each_host_of_a_shared_invitation(boot):
-    def log():
-        return a.path("/run/init.log").read_text()
-
     a, app, twin = boot("a", "app", "twin")
     create_servers(a)
     invitation = a.run("rollcall cluster invite --host app --write web").stdout
@@ -128,14 +135,12 @@ def test_a_rebuild_waits_for_each_host_of_a_shared_invitation(boot):
         serve(host, "web", 80)
     wait_until(lambda: len(app.resolve(a, "web")) == 2)
 
-    a = reinstall(boot, a, *save(a))
-    change_address(a)
-    a.run(f"setsid bash -c '{RESTORE}; echo status $?' </dev/null &>/run/init.log &")
-    wait_until(lambda: "for the agents of: app twin\n" in log())
+    a = restore_at_new_address(boot, a)
+    wait_until(lambda: "for the agents of: app twin\n" in restore_output(a))
     twin.run(f"rollcall cluster refresh {NEW_ADDRESS}")
-    wait_until(lambda: "for the agents of: app\n" in log())
+    wait_until(lambda: "for the agents of: app\n" in restore_output(a))
     app.run(f"rollcall cluster refresh {NEW_ADDRESS}")
-    wait_until(lambda: "status 0" in log())
+    wait_until(lambda: "status 0" in restore_output(a))
     assert len(app.resolve(a, "web")) == 2
 
 
@@ -143,8 +148,8 @@ def test_a_rebuild_waits_for_each_host_of_a_shared_invitation(boot):
 def test_a_rebuild_gives_up_on_a_host_that_does_not_return(boot):
     a, app = begin_rebuild_at_new_address(boot)
 
-    wait_until(lambda: "status 1" in a.path("/run/init.log").read_text(), 200)
-    assert "until their agents return: app\n" in a.path("/run/init.log").read_text()
+    wait_until(lambda: "status 1" in restore_output(a), 200)
+    assert "until their agents return: app\n" in restore_output(a)
     assert "status: NXDOMAIN" in app.run(f"dig @{a.address} web.service.local").stdout
 
 
