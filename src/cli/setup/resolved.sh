@@ -103,7 +103,7 @@ print_replaced_servers() {
 
 # systemd-resolved forgets those of a static resolv.conf once it has a global server, but the clients still add them.
 list_search_domains() {
-    grep -hs '^search[[:blank:]]' "$resolv_conf" /run/systemd/resolve/resolv.conf |
+    grep -Ehs '^(search|domain)[[:blank:]]' "$resolv_conf" /run/systemd/resolve/resolv.conf |
         awk '{ for (i = 2; i <= NF && $i ~ /^[A-Za-z0-9_.-]+$/; i++) print tolower($i) }' | sed 's/\.$//' | sort -u
 }
 

@@ -131,9 +131,10 @@ def test_a_new_search_domain_does_not_reload_systemd_resolved(site):
     assert site.resolves(f"{WEB}.lab.corp.example.") and site.complaints() == ""
 
 
-def test_the_search_domains_of_a_static_file_are_routed_once(site):
+@pytest.mark.parametrize("line", ["search\tCorp.Example. . # the office", "domain corp.example"])
+def test_the_search_domains_of_a_static_file_are_routed_once(site, line):
     site.start_resolved(link=f"DNS={ROUTER}\nDomains=~corp.example\nDNSDefaultRoute=yes")
-    site.write(RESOLV_CONF, "search\tCorp.Example. . # the office\nnameserver 127.0.0.53\n")
+    site.write(RESOLV_CONF, f"{line}\nnameserver 127.0.0.53\n")
     site.host.run(ENABLE)
     assert site.host.attempt(ENABLE).stderr == "Nothing has changed.\n"
 
