@@ -65,7 +65,6 @@ def write_section(path, title, text, head=HEAD, order=ORDER):
     sections[title] = text.strip()
     with open(path + ".new", "w", encoding="utf-8") as f:
         f.write(head)
-        for name in order:
-            if name in sections:
-                f.write(f"\n## {name}\n\n{sections[name]}\n")
+        for name in sorted(sections, key=lambda name: order.index(name) if name in order else len(order)):
+            f.write(f"\n## {name}\n\n{sections[name]}\n")
     os.replace(path + ".new", path)
