@@ -118,6 +118,35 @@ packages_need() {
     rm -f "$log"
 }
 
+# Prints the directories of this process's cgroups and of their ancestors, for both versions of cgroups.
+list_cgroups() {
+    while IFS=: read -r _ controllers path; do
+        while [ -n "$path" ]; do
+            echo "/sys/fs/cgroup/$controllers$path"
+            path=${path%/*}
+        done
+        echo "/sys/fs/cgroup/$controllers"
+    done </proc/self/cgroup
+}
+
+# Prints how many jobs may run at once: at most four, and no more than the processors and the memory allow. In a
+# container, nproc and /proc/meminfo describe the host, so the limits of the cgroups count too. The largest job is four
+# workers of the system tests with their servers.
+count_jobs() {
+    job_bytes=$((768 * 1024 * 1024))
+    {
+        echo 4
+        nproc
+        awk -v job=$job_bytes '$1 == "MemAvailable:" { print int($2 * 1024 / job) }' /proc/meminfo
+        list_cgroups | while read -r group; do
+            { cat "$group/cpu.max" || paste "$group/cpu.cfs_quota_us" "$group/cpu.cfs_period_us"; } |
+                awk '$1 ~ /^[0-9]+$/ { print int($1 / $2) }'
+            cat "$group/memory.max" "$group/memory.high" "$group/memory.limit_in_bytes" |
+                awk -v job=$job_bytes '$1 ~ /^[0-9]+$/ { print int($1 / job) }'
+        done
+    } 2>/dev/null | awk 'NR == 1 || $1 < least { least = $1 } END { print (least < 1 ? 1 : least) }'
+}
+
 # Copies the source tree $1 to $2 without build artifacts and generates `configure` there, so that building does not
 # modify the original tree.
 source_copy() {

@@ -102,7 +102,7 @@ build_copy() {
         >>"$1" 2>&1 || return 1
     note "compiling"
     # Only the default target generates the headers first, so it stays, but without the agent and its libraries.
-    make -s -j"$(nproc)" bin_PROGRAMS=rollcall noinst_LIBRARIES= 2>&1 | tee -a "$1" |
+    make -s -j"$(count_jobs)" bin_PROGRAMS=rollcall noinst_LIBRARIES= 2>&1 | tee -a "$1" |
         show_progress "$(find "$work/src/src" -name '*.c' | wc -l)"
     return "${PIPESTATUS[0]}"
 }

@@ -8,7 +8,7 @@
 # shellcheck shell=bash disable=SC2154 # See the list above.
 
 umask 022 # Some tests run the programs as another user.
-jobs=$(nproc)
+jobs=$(count_jobs)
 passed=0 failed=0 skipped=0
 declare -A job_of # the background job that runs each step
 export ROLLCALL_SEED=${ROLLCALL_SEED:-$((RANDOM << 15 | RANDOM))}

@@ -22,7 +22,8 @@ class Repository:
         shutil.copytree(TOP / "tests/runner", self.top / "tests/runner")
         (self.top / "contrib").mkdir()
         self.write("configure.ac", "AC_INIT([sample], [1])\nexit 1")
-        self.write("contrib/packages.sh", "set +u; packages_need() { :; }; has_apt() { false; }")
+        self.write("contrib/packages.sh", "set +u; packages_need() { :; }; has_apt() { false; }\n"
+                                          "count_jobs() { echo 2; }")
         self.write("contrib/test", f"echo ci >>{self.calls}")
         self.git("init")
 

@@ -80,7 +80,7 @@ def test_python_maintenance_checks_and_catalog(client):
     assert client.agent.check.deregister("alive")
     assert client.health.checks("web")[1] == []
     assert client.catalog.register("far", "10.9.0.1", service={"Service": "db", "ID": "db-1", "Port": 5432})
-    assert sorted(n["Node"] for n in client.catalog.nodes()[1])[0] == "far"
+    assert {n["Node"] for n in client.catalog.nodes()[1]} == {"far", client.agent.self()["Config"]["NodeName"]}
     assert sorted(client.catalog.services()[1]) == ["db", "web"]
     assert list(client.catalog.node("far")[1]["Services"]) == ["db-1"]
     assert client.rollcall.query_records("db.service.local", "A") == ["10.9.0.1"]
