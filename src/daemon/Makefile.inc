@@ -43,14 +43,13 @@ rollcalld_SOURCES = src/daemon/main.c
 rollcalld_LDADD = libdaemon.a $(IO_LIBS)
 
 if FULL_BUILD
-# `make documents` regenerates the sample configuration and the generated parts of the man pages in the source tree.
+# `make documents` regenerates the generated parts of the man pages in the source tree.
 check_PROGRAMS += src/daemon/docgen
 src_daemon_docgen_SOURCES = src/daemon/docgen.c
 src_daemon_docgen_LDADD = $(rollcalld_LDADD)
 
 documents: src/daemon/docgen$(EXEEXT)
-	src/daemon/docgen$(EXEEXT) sample >sample.tmp && mv sample.tmp $(srcdir)/contrib/rollcalld.conf
-	src/daemon/docgen$(EXEEXT) man $(srcdir)/man/rollcalld.conf.5 >man.tmp && mv man.tmp $(srcdir)/man/rollcalld.conf.5
-	src/daemon/docgen$(EXEEXT) man $(srcdir)/man/rollcall-http.7 >man.tmp && mv man.tmp $(srcdir)/man/rollcall-http.7
-	src/daemon/docgen$(EXEEXT) man $(srcdir)/man/rollcall-protocol.7 >man.tmp && mv man.tmp $(srcdir)/man/rollcall-protocol.7
+	src/daemon/docgen$(EXEEXT) $(srcdir)/man/rollcalld.conf.5 >man.tmp && mv man.tmp $(srcdir)/man/rollcalld.conf.5
+	src/daemon/docgen$(EXEEXT) $(srcdir)/man/rollcall-http.7 >man.tmp && mv man.tmp $(srcdir)/man/rollcall-http.7
+	src/daemon/docgen$(EXEEXT) $(srcdir)/man/rollcall-protocol.7 >man.tmp && mv man.tmp $(srcdir)/man/rollcall-protocol.7
 endif

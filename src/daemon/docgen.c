@@ -1,7 +1,5 @@
-/* Generates documentation from the tables of options, HTTP routes and metrics:
- *
- *     docgen sample             prints the commented sample configuration
- *     docgen man FILE           prints FILE with the text between its markers regenerated
+/* Generates parts of the man pages from the tables of options, HTTP routes and metrics. `docgen FILE` prints FILE with
+ * the text between its markers regenerated.
  *
  * `make documents` runs this program, which is not installed. A test checks that the committed files match its
  * output. */
@@ -139,16 +137,13 @@ static int write_page(const char *path, struct buf *text)
 
 int main(int argc, char **argv)
 {
-    struct buf text = {0};
-    int status = 2;
-    if (argc == 2 && strcmp(argv[1], "sample") == 0) {
-        config_write_sample(&daemon_schema, &text);
-        status = write_text(&text);
-    } else if (argc == 3 && strcmp(argv[1], "man") == 0) {
-        status = write_page(argv[2], &text);
-    } else {
-        fprintf(stderr, "usage: docgen sample | man FILE\n");
+    if (argc != 2) {
+        fprintf(stderr, "usage: docgen FILE\n");
+        return 2;
     }
+
+    struct buf text = {0};
+    int status = write_page(argv[1], &text);
     buf_fini(&text);
     return status;
 }

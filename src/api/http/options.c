@@ -70,22 +70,21 @@ static const struct option options[] = {
      .help = "Addresses on which the server accepts plain HTTP, as address:port, [v6]:port or unix:/path. An empty "
              "value disables plain HTTP. A non-loopback address requires [access] closed = yes, a token file or "
              "insecure = yes."},
-    {"http", "tls_listen", &option_listen, LIST_AT(tls_listen), .value = "", .sample = "0.0.0.0:8501", .is_fixed = true,
+    {"http", "tls_listen", &option_listen, LIST_AT(tls_listen), .value = "", .is_fixed = true,
      .help =
          "Addresses on which the server accepts HTTPS. Requires tls_cert and tls_key. If empty, HTTPS is disabled."},
-    {"http", "tls_cert", &option_path, AT(tls_cert), .value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/http.pem",
+    {"http", "tls_cert", &option_path, AT(tls_cert), .value = "", .max = PATH_BYTES,
      .help = "PEM file with the HTTPS server certificate and its intermediate certificates."},
-    {"http", "tls_key", &option_path, AT(tls_key), .value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/http.key",
+    {"http", "tls_key", &option_path, AT(tls_key), .value = "", .max = PATH_BYTES,
      .help = "PEM file with the private key for tls_cert. The server's user must be able to read it on reload."},
     {"http", "tls_client_ca", &option_path, AT(tls_client_ca), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/clients.pem",
      .help = "PEM file with the CA certificates used to verify HTTPS clients. If set, clients on tls_listen must "
              "present a certificate signed by one of these CAs. If it has an extended key usage, that must include "
              "clientAuth or anyExtendedKeyUsage."},
     {"http", "insecure", &option_yesno, AT(insecure), .value = "no",
      .help = "Whether the HTTP server may listen on non-loopback addresses without access tokens. Any client that can "
              "connect can then register and deregister any instance."},
-    {"http", "allowed_hosts", &option_domains, LIST_AT(names), .value = "", .sample = "rollcall.example.com",
+    {"http", "allowed_hosts", &option_domains, LIST_AT(names), .value = "",
      .help =
          "Additional domain names, including their subdomains, that are accepted in the HTTP Host header. IP "
          "addresses, single-label names, this server's name and names in the served domains are always accepted. To "

@@ -19,7 +19,7 @@ static const struct option options[] = {
      .help = "Maximum number of health check probes that run concurrently. Further probes are queued. A token without "
              "admin rights gets at most half of them, and one service at most three quarters of its token's share."},
     {"health", "allow", &option_networks, AT(allow), .count_offset = offsetof(struct config_health, n_allow),
-     .value = "", .sample = "127.0.0.0/8, 10.0.0.0/8",
+     .value = "",
      .help = "Networks that health checks may probe, after name resolution and redirects. If empty, all are allowed. "
              "Link-local, multicast and cloud metadata addresses always need an entry within their own range, such as "
              "169.254.7.0/24."},
@@ -38,7 +38,6 @@ static const struct option options[] = {
      .help = "Time for which a flapping instance is first excluded from DNS responses. It doubles with each further "
              "suppression, up to 10 minutes. Afterwards, the health checks determine the instance's state again."},
     {"health", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES, .is_fixed = true,
-     .sample = "/etc/rollcall/ca.pem",
      .help = "PEM file with the CA certificates used to verify the targets of https and grpcs health checks. If no "
              "file is set, the system trust store is used."},
 };

@@ -276,58 +276,51 @@ static const char *const notify_type_words[] = {"mail", "webhook", "exec", "sysl
 static const char *const notify_format_words[] = {"json", "slack", "matrix", "alertmanager", NULL};
 
 static const struct option options[] = {
-    {"notify", "type", &option_choice, AT(type), .sample = "webhook", .words = notify_type_words,
-     .sharing = OPTION_SHARED,
+    {"notify", "type", &option_choice, AT(type), .words = notify_type_words, .sharing = OPTION_SHARED,
      .help = "Delivery method for notifications: mail, webhook (an HTTP request), exec (a local program) or syslog."},
-    {"notify", "url", &option_url, AT(url), .max = 2000, .sample = "https://hooks.example.com/rollcall",
-     .sharing = OPTION_SHARED_SECRET, .help = "HTTP or HTTPS URL to which a webhook notifier sends its notifications."},
+    {"notify", "url", &option_url, AT(url), .max = 2000, .sharing = OPTION_SHARED_SECRET,
+     .help = "HTTP or HTTPS URL to which a webhook notifier sends its notifications."},
     {"notify", "format", &option_choice, AT(format), .value = "json", .words = notify_format_words,
      .sharing = OPTION_SHARED,
      .help = "Payload format of a webhook: json (the native format, with all details), slack (also for Mattermost and "
              "compatible services), matrix (a Matrix room message), or alertmanager (Alertmanager API v2)."},
-    {"notify", "server", &option_server, AT(server), .value = "", .max = 300, .sample = "smtp.example.com:587",
-     .sharing = OPTION_SHARED,
+    {"notify", "server", &option_server, AT(server), .value = "", .max = 300, .sharing = OPTION_SHARED,
      .help = "For type = mail, the SMTP server as host:port, or smtps://host for implicit TLS (usually port 465). If "
              "empty, the mail server on this host is used. For type = syslog, "
              "the path of the syslog socket, by default /dev/log."},
     {"notify", "tls", &option_yesno, AT(has_tls), .value = "yes", .sharing = OPTION_SHARED,
      .help = "Whether mail delivery requires STARTTLS and a valid server certificate. A mail server on this host is "
              "exempt. With no, the mail and any password are sent unencrypted."},
-    {"notify", "to", &option_mails, LIST_AT(to), .value = "", .max = 254, .sample = "ops@example.com",
-     .sharing = OPTION_SHARED, .help = "Recipient addresses of notification mail."},
-    {"notify", "from", &option_mail, AT(from), .value = "", .max = 254, .sample = "rollcall@example.com",
-     .sharing = OPTION_SHARED,
+    {"notify", "to", &option_mails, LIST_AT(to), .value = "", .max = 254, .sharing = OPTION_SHARED,
+     .help = "Recipient addresses of notification mail."},
+    {"notify", "from", &option_mail, AT(from), .value = "", .max = 254, .sharing = OPTION_SHARED,
      .help = "Sender address of notification mail. If empty, the sender is rollcall at the recipient's domain."},
-    {"notify", "user", &option_phrase, AT(user), .value = "", .max = 254, .sample = "rollcall",
-     .sharing = OPTION_SHARED,
+    {"notify", "user", &option_phrase, AT(user), .value = "", .max = 254, .sharing = OPTION_SHARED,
      .help = "User name for authentication with the mail server or webhook. If a webhook has a password but no user, "
              "the password is sent as a bearer token."},
     {"notify", "password_file", &option_path, AT(password_file), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/mail-password", .sharing = OPTION_SHARED_CONTENT,
-     .help = "File whose first line is the password for the mail server or webhook."},
+     .sharing = OPTION_SHARED_CONTENT, .help = "File whose first line is the password for the mail server or webhook."},
     {"notify", "secret_file", &option_path, AT(secret_file), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/hook-secret", .sharing = OPTION_SHARED_CONTENT,
+     .sharing = OPTION_SHARED_CONTENT,
      .help = "File whose first line is the key used to sign webhook requests with HMAC-SHA256, so that the receiver "
              "can verify the sender."},
-    {"notify", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/ca.pem",
+    {"notify", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES,
      .help = "PEM file with the CA certificates used to verify the mail server or webhook. If no file is set, the "
              "system trust store is used."},
-    {"notify", "command", &option_path, AT(command), .value = "", .max = 4000, .sample = "/usr/local/bin/page-on-call",
+    {"notify", "command", &option_path, AT(command), .value = "", .max = 4000,
      .help = "Absolute path of the notification program, followed by its arguments, separated by spaces. No shell is "
              "used. For type = exec, the program receives the notification as JSON on standard input and its main "
              "fields in environment variables. For type = mail, it is a sendmail-compatible program, such as "
              "/usr/bin/msmtp, that is used instead of an SMTP server. Most sendmail programs need setuid or setgid "
              "privileges, which [server] sandbox prevents."},
     {"notify", "services", &option_patterns, LIST_AT(services), .value = "", .max = SERVICE_NAME_MAX,
-     .sample = "web, db-*", .sharing = OPTION_SHARED,
+     .sharing = OPTION_SHARED,
      .help = "Services whose alerts this notifier receives. In a name, * matches any sequence of characters. If empty, "
              "the notifier receives alerts for all services and for the server itself."},
-    {"notify", "tags", &option_patterns, LIST_AT(tags), .value = "", .max = INSTANCE_ID_MAX, .sample = "prod",
-     .sharing = OPTION_SHARED,
+    {"notify", "tags", &option_patterns, LIST_AT(tags), .value = "", .max = INSTANCE_ID_MAX, .sharing = OPTION_SHARED,
      .help = "Restricts this notifier to instances that have one of these tags, and to services that have such an "
              "instance. If empty, alerts are not filtered by tag."},
-    {"notify", "events", &option_words, AT(events), .value = "", .words = config_event_words,
-     .sample = "critical, service_down, service_up", .sharing = OPTION_SHARED,
+    {"notify", "events", &option_words, AT(events), .value = "", .words = config_event_words, .sharing = OPTION_SHARED,
      .help = "Events that this notifier receives: critical (an instance failed its health checks), expired (its lease "
              "expired), crashed (its container or its program under `rollcall run` crashed), "
              "flapping (it is suppressed because its health changes too often), passing (it recovered), "
@@ -349,7 +342,7 @@ static const struct option options[] = {
     {"notify", "repeat_interval", &option_duration, AT(repeat_ms), .value = "4h", .max = 30 * DAY,
      .sharing = OPTION_SHARED,
      .help = "Interval at which notifications for unresolved alerts are repeated. 0 disables these reminders."},
-    {"notify", "quiet_hours", &option_hours, AT(quiet), .value = "", .sample = "22:00-07:00", .sharing = OPTION_SHARED,
+    {"notify", "quiet_hours", &option_hours, AT(quiet), .value = "", .sharing = OPTION_SHARED,
      .help = "Daily period, as HH:MM-HH:MM in the host's time zone, during which only critical alerts and their "
              "recoveries are sent. Other alerts are sent when the period ends, if they are still active. If empty, "
              "there are no quiet hours."},

@@ -13,7 +13,6 @@ static const struct option options[] = {
              "changes survive a crash or power failure. With memory, they are lost when the server exits. With etcd, "
              "they are shared by the nodes of a cluster; see [etcd]."},
     {"store", "path", &option_path, AT(path), .value = "", .max = PATH_BYTES, .is_fixed = true,
-     .sample = "/var/lib/rollcall/registry.db",
      .help = "Path of the SQLite database, which must be on a local disk. If empty, registry.db in [server] state_dir "
              "is used. The server also creates PATH.lock, PATH-wal and PATH-shm, and creates the directory if its "
              "parent exists. Applies only to type = sqlite."},

@@ -234,7 +234,6 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
 
 static const struct option options[] = {
     {"forward", "upstreams", &option_upstreams, AT(upstreams), .value = "/etc/resolv.conf", .dev_value = "no",
-     .sample = "192.0.2.53, [2001:db8::53]:5353",
      .help = "Upstream resolvers for names outside the served domains. Each entry is an address or host name with an "
              "optional port (default 53), or the path of a file in resolv.conf(5) format. Such a file is watched for "
              "changes. This server's own addresses in it are skipped, and systemd-resolved is replaced by the servers "
@@ -259,7 +258,7 @@ static const struct option options[] = {
              "upstreams do not name. If those come from a file, and the host has no name server, the upstreams of "
              "these sections replace them. The command rollcall resolver uses this "
              "option for the servers' domains. Not allowed in the unnamed [forward] section."},
-    {"forward", "allow", &option_clients, AT(allow), .value = "local", .sample = "local, 10.0.0.0/8",
+    {"forward", "allow", &option_clients, AT(allow), .value = "local",
      .help =
          "Client networks that may use forwarding. Other clients receive REFUSED for external names, because an open "
          "resolver can be abused for attacks. The keyword local means this host and its directly connected networks."},
@@ -279,7 +278,7 @@ static const struct option options[] = {
              "least recently used are evicted first, and popular entries are prefetched before they expire. "
              "0 disables the cache, and with it the rotation of addresses and the caching of failures. Sections with "
              "live keep their stale responses."},
-    {"forward", "serve_stale", &option_duration, AT(serve_stale_ms), .value = "0", .max = 7 * DAY, .sample = "1d",
+    {"forward", "serve_stale", &option_duration, AT(serve_stale_ms), .value = "0", .max = 7 * DAY,
      .help = "Time after its expiry for which a cached response may still be served, marked as stale, if no upstream "
              "responds. 0 disables stale responses, except in a section with live."},
 };

@@ -1,6 +1,6 @@
 /* The configuration. A schema lists the sections; the rows of each section drive the parser, the defaults, the reload
- * check, the sample file and the man page. The sections that several features read are members of struct config. Each
- * other section is defined in FEATURE/options.[ch], with an accessor whose result lives as long as the config. */
+ * check and the man page. The sections that several features read are members of struct config. Each other section is
+ * defined in FEATURE/options.[ch], with an accessor whose result lives as long as the config. */
 #ifndef PLATFORM_CONFIG_CONFIG_H
 #define PLATFORM_CONFIG_CONFIG_H
 
@@ -221,8 +221,6 @@ const char *config_removed(const struct config *c);
 /* Appends the merged configuration as INI text, with the origin of each value in a comment. Omits the defaults. */
 void config_write_settings(const struct config *c, struct buf *out);
 
-/* Appends the sample configuration, in which every option is documented and commented out. */
-void config_write_sample(const struct config_schema *schema, struct buf *out);
 /* Appends the OPTIONS section of rollcalld.conf(5) in mdoc format. */
 void config_write_man(const struct config_schema *schema, struct buf *out);
 

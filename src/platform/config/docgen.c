@@ -1,15 +1,14 @@
-/* Generates the sample configuration and the OPTIONS section of rollcalld.conf(5) from the option tables.
+/* Generates the OPTIONS section of rollcalld.conf(5) from the option tables.
  *
- * Both outputs are committed to the repository. Tests check that they are up to date, and `make documents` regenerates
- * them. */
+ * The output is committed to the repository. A test checks that it is up to date, and `make documents` regenerates
+ * it. */
 #include <string.h>
 
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "platform/config/option.h"
 
-#define SAMPLE_WIDTH 100
-#define MAN_WIDTH    78
+#define MAN_WIDTH 78
 
 /* Returns the start of the word that follows the one of `len` bytes at `text`. */
 static const char *next_word(const char *text, size_t len)
@@ -18,93 +17,6 @@ static const char *next_word(const char *text, size_t len)
         return text + len + 1;
     return text + len;
 }
-
-static bool has_default(const struct option *row)
-{
-    return !cstr_is_empty(row->value);
-}
-
-/* Appends `text` as comment lines that start with "# ", wrapped at SAMPLE_WIDTH bytes. */
-static void sample_paragraph(struct buf *out, const char *text)
-{
-    size_t column = 0;
-    while (*text != '\0') {
-        size_t len = strcspn(text, " ");
-        if (column != 0 && column + 1 + len > SAMPLE_WIDTH) {
-            buf_putc(out, '\n');
-            column = 0;
-        }
-        const char *separator = column == 0 ? "# " : " ";
-        buf_puts(out, separator);
-        column += strlen(separator) + len;
-        buf_append(out, text, len);
-        text = next_word(text, len);
-    }
-    buf_putc(out, '\n');
-}
-
-/* Appends a comment with the option's valid values and other properties, such as "(number: 1 to 64)", if it has any. */
-static void sample_notes(struct buf *out, const struct option *row)
-{
-    char bounds[OPTION_BOUNDS_MAX];
-    struct buf notes; /* each one after a space */
-    buf_init(&notes, 0);
-    option_bounds(row, bounds);
-    if (strcmp(bounds, row->type->name) == 0) /* The type name ("yes|no") already lists the valid values. */
-        buf_printf(&notes, " (%s)", bounds);
-    else if (bounds[0] != '\0')
-        buf_printf(&notes, " (%s: %s)", row->type->name, bounds);
-    if (row->value != NULL && row->value[0] == '\0')
-        buf_puts(&notes, " (empty by default)");
-    if (row->is_fixed)
-        buf_puts(&notes, " (requires a restart)");
-    if (row->sharing != OPTION_LOCAL)
-        buf_puts(&notes, " (can be shared)");
-
-    const char *text = buf_cstr(&notes);
-    if (text[0] != '\0')
-        sample_paragraph(out, text + 1); /* skips the leading space */
-    buf_fini(&notes);
-}
-
-/* Appends an option's documentation and a commented-out assignment of its default or, failing that, its example. */
-static void sample_option(struct buf *out, const struct option *row)
-{
-    sample_paragraph(out, row->help);
-    sample_notes(out, row);
-    const char *value = "";
-    if (has_default(row))
-        value = row->value;
-    else if (row->sample != NULL)
-        value = row->sample;
-    buf_printf(out, "#%s = %s\n\n", row->key, value);
-}
-
-static void sample_section(struct buf *out, const struct config_section *s)
-{
-    buf_puts(out, "# ──\n");
-    sample_paragraph(out, s->help);
-    if (s->sample_name != NULL)
-        buf_printf(out, "#[%s %s]\n\n", s->name, s->sample_name);
-    else
-        buf_printf(out, "[%s]\n\n", s->name);
-    for (size_t i = 0; i < s->n_rows; i++)
-        if (s->rows[i].type != &option_removed)
-            sample_option(out, &s->rows[i]);
-}
-
-void config_write_sample(const struct config_schema *schema, struct buf *out)
-{
-    buf_puts(out, "# rollcalld.conf: all options, with their default or an example value. See rollcalld.conf(5).\n"
-                  "# Validate changes with `rollcalld -t -c FILE`, then send SIGHUP to reload the server.\n"
-                  "#\n"
-                  "# Lists are comma-separated. Example durations: 500ms, 30s, 5m, 1h. Example sizes: 4096, 64k, 8m.\n"
-                  "# A comment begins with # or ; at the start of a line or after a space.\n\n");
-    for (size_t i = 0; i < schema->n_sections; i++)
-        sample_section(out, schema->sections[i]);
-}
-
-/* ── rollcalld.conf(5) ── */
 
 static bool is_sentence_end(const char *word, size_t len)
 {
@@ -164,7 +76,7 @@ static void man_option(struct buf *out, const struct option *row)
         buf_puts(out, ".br\n");
     if (bounds[0] != '\0' && strcmp(bounds, row->type->name) != 0)
         man_property(out, row->words != NULL ? "Values" : "Range", bounds);
-    if (has_default(row))
+    if (!cstr_is_empty(row->value))
         man_property(out, "Default", row->value);
     else if (row->value != NULL)
         buf_puts(out, "Default: empty.\n");

@@ -55,7 +55,6 @@ struct option {
     uint64_t min, max;        /* valid range, in ms for durations and bytes for sizes; `max` limits string length */
     size_t len_max;           /* for lists: maximum number of elements, or 0 for CONFIG_LIST_MAX */
     const char *const *words; /* valid keywords in enum order, NULL-terminated */
-    const char *sample;       /* example for the sample configuration, used if the default is empty */
     bool is_fixed;            /* Changing the option requires a restart. */
     bool is_addition; /* To a named section. Unless it is set, the digest omits it, so that all releases agree. */
     enum option_sharing sharing;
@@ -87,7 +86,7 @@ struct config_requirement {
 };
 
 struct config_schema {
-    const struct config_section *const *sections; /* in the order of the man page and the sample file */
+    const struct config_section *const *sections; /* in the order of the man page */
     size_t n_sections;
     const struct config_requirement *requirements;
     size_t n_requirements;

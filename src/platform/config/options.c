@@ -68,12 +68,12 @@ static const struct option server_options[] = {
      .is_fixed = true,
      .help = "Number of threads that answer DNS queries. 0 starts one thread for each CPU listed in cpu_affinity or, "
              "without that list, for each CPU available to the process."},
-    {"server", "cpu_affinity", &option_cpus, .value = "no", .sample = "2-5", .is_fixed = true,
+    {"server", "cpu_affinity", &option_cpus, .value = "no", .is_fixed = true,
      .help = "CPUs to which the DNS worker threads are pinned in order, as numbers and ranges such as 0,2-5. With "
              "workers = 0, one worker starts per listed CPU. The kernel prefers the worker on the CPU that received a "
              "datagram, so assign the network card's receive queues to the same CPUs. Other threads are not pinned. "
              "The value no disables pinning."},
-    {"server", "user", &option_text, AT(server.user), .value = "", .max = 31, .sample = "rollcall", .is_fixed = true,
+    {"server", "user", &option_text, AT(server.user), .value = "", .max = 31, .is_fixed = true,
      .help = "User account to which the server switches after opening its sockets. If empty, a server started as root "
              "switches to the user rollcall. It remains root and logs a warning if that user does not exist or a "
              "[script] section sets its own user. It also remains root with --dev. "
@@ -91,7 +91,7 @@ static const struct option server_options[] = {
      .words = log_level_words, .help = "Minimum severity of the messages that are logged."},
     {"server", "log_format", &option_choice, AT(server.log_format), .value = "text", .words = log_format_words,
      .help = "Format of log messages: key=value pairs, or one JSON object per line with the same keys."},
-    {"server", "id", &option_text, AT(server.id), .value = "", .max = 255, .sample = "resolver-1", .is_fixed = true,
+    {"server", "id", &option_text, AT(server.id), .value = "", .max = 255, .is_fixed = true,
      .help = "Server name returned for the CHAOS class queries id.server and hostname.bind. If empty, "
              "the host name is used."},
 };
@@ -105,11 +105,10 @@ static const struct option access_options[] = {
              "until rollcall token create has stored the first token, or a token file, a password or anonymous rights "
              "are configured. Only root and the server's user can create the first token, on a Unix socket."},
     {"access", "tokens", &option_path, AT(access.tokens), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/tokens",
      .help = "File with one line NAME TOKEN RIGHTS per token, as written by rollcall token create --file. These "
              "tokens are valid on this server, in addition to the stored ones. A reload applies changes to open "
              "connections too."},
-    {"access", "anonymous", &option_phrase, AT(access.anonymous), .value = "", .max = PATH_BYTES, .sample = "read=*",
+    {"access", "anonymous", &option_phrase, AT(access.anonymous), .value = "", .max = PATH_BYTES,
      .sharing = OPTION_SHARED,
      .help = "Rights of clients without a token: read=SERVICES, write=SERVICES or admin, separated by spaces. SERVICES "
              "is a comma-separated list of names, or of prefixes followed by an asterisk. These clients share one "
@@ -165,29 +164,24 @@ static const struct option registry_options[] = {
              "directory of a Unix "
              "socket is created if its parent exists."},
     {"registry", "password_file", &option_text, AT(registry.password_file), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/password",
      .help = "File whose first line is a password. The password acts as an admin token named default, on the rollcall "
              "protocol and on HTTP. See [access] tokens."},
     {"registry", "tls_cert", &option_path, AT(registry.tls_cert), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/server.pem",
      .help = "PEM file with the server certificate and its intermediate certificates. It enables TLS on the listen "
              "addresses. In a cluster, it must contain the node's IP address. A reload reads the TLS files again."},
     {"registry", "tls_key", &option_path, AT(registry.tls_key), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/server.key",
      .help = "PEM file with the private key for tls_cert. The server's user must be able to read it."},
     {"registry", "tls_ca", &option_path, AT(registry.tls_ca), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/ca.pem",
      .help = "PEM file with the CA certificates used to verify other nodes. If empty, the system trust store is used."},
     {"registry", "tls_mode", &option_choice, AT(registry.tls_mode), .value = "require", .words = tls_mode_words,
      .help = "How the server uses TLS if tls_cert is set. With require, it accepts cleartext only on Unix sockets. "
              "With prefer, it also accepts cleartext over TCP. With allow, it also connects to other nodes in "
              "cleartext. To move a running cluster to TLS, reload all nodes with allow, then prefer, then require."},
     {"registry", "services_dir", &option_path, AT(registry.services_dir), .value = "/etc/rollcall/services.d",
-     .dev_value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/services.d",
+     .dev_value = "", .max = PATH_BYTES,
      .help = "Directory of service definition files (*.json), described in rollcall-services(5). The server watches "
              "the directory and applies changes automatically. The directory does not have to exist."},
     {"registry", "services_address", &option_address, AT(registry.services_address), .value = "", .max = 253,
-     .sample = "10.0.0.5",
      .help =
          "This host's default address, for instances in service files and for clients on this host that register "
          "without an address: an IPv4 address, an IPv6 address, both separated by a comma, or a host name. If "
@@ -264,11 +258,10 @@ static int script_finish(const struct ini_section *s, struct config *c, struct e
 
 static const struct option script_options[] = {
     {"script", "command", &option_path, SCRIPT_AT(command), .max = 4000,
-     .sample = "/usr/lib/rollcall/check-disk /srv 90",
      .help = "Absolute path of the check program, followed by its arguments, separated by spaces. No shell is used, so "
              "quotes, variables and redirections are not interpreted. Environment variables such as ROLLCALL_ADDRESS "
              "and ROLLCALL_PORT identify the instance to check."},
-    {"script", "user", &option_text, SCRIPT_AT(user), .value = "", .max = 31, .sample = "rollcall",
+    {"script", "user", &option_text, SCRIPT_AT(user), .value = "", .max = 31,
      .help = "User account that runs the script. If empty, the script runs as the server's user. If [server] user is "
              "set, the two must match, because the server cannot switch users after dropping root privileges."},
     {"script", "timeout", &option_duration, SCRIPT_AT(timeout_ms), .value = "10s", .min = 100 * MS, .max = HOUR,

@@ -122,10 +122,10 @@ static const struct option options[] = {
              "server can fail over when one does not respond."},
     {"etcd", "prefix", &option_text, AT(prefix), .value = "/rollcall/", .max = 200, .is_fixed = true,
      .help = "Prefix of all etcd keys of this cluster. Clusters with different prefixes can share one etcd."},
-    {"etcd", "node", &option_text, AT(node), .value = "", .max = 200, .sample = "node-1", .is_fixed = true,
+    {"etcd", "node", &option_text, AT(node), .value = "", .max = 200, .is_fixed = true,
      .help = "Name of this node, which must be unique in the cluster. If empty, the host name is used. A second "
              "process with the same name exits if the first one responds at its address. Otherwise it takes over."},
-    {"etcd", "address", &option_text, AT(address), .value = "", .max = 63, .sample = "10.0.0.5:5380", .is_fixed = true,
+    {"etcd", "address", &option_text, AT(address), .value = "", .max = 63, .is_fixed = true,
      .help = "Address at which other nodes connect to this node's rollcall protocol listener, as address:port. If "
              "empty, the first non-loopback address in [registry] listen is used. Required if the node listens only on "
              "wildcard or loopback addresses."},
@@ -165,26 +165,21 @@ static const struct option options[] = {
     {"etcd", "tls", &option_yesno, AT(has_tls), .value = "no", .is_fixed = true,
      .help = "Whether to connect to etcd over TLS. "
              "The certificates of the etcd members must match the hosts in endpoints."},
-    {"etcd", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/etcd-ca.pem", .is_fixed = true,
+    {"etcd", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES, .is_fixed = true,
      .help =
          "PEM file with the CA certificates used to verify etcd. If no file is set, the system trust store is used."},
-    {"etcd", "cert_file", &option_path, AT(cert_file), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/etcd-client.pem", .is_fixed = true,
+    {"etcd", "cert_file", &option_path, AT(cert_file), .value = "", .max = PATH_BYTES, .is_fixed = true,
      .help = "PEM file with the client certificate presented to etcd. Required if etcd runs with --client-cert-auth."},
-    {"etcd", "key_file", &option_path, AT(key_file), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/etcd-client.key", .is_fixed = true,
+    {"etcd", "key_file", &option_path, AT(key_file), .value = "", .max = PATH_BYTES, .is_fixed = true,
      .help = "PEM file with the private key for the etcd client certificate in cert_file."},
-    {"etcd", "user", &option_text, AT(user), .value = "", .max = 200, .sample = "rollcall", .is_fixed = true,
+    {"etcd", "user", &option_text, AT(user), .value = "", .max = 200, .is_fixed = true,
      .help = "User name for etcd, if etcd has authentication enabled. The user needs read and write access to the keys "
              "under the configured prefix. Recent versions of etcd, such as 3.5.30, also require the role root to "
              "compact etcd and to read its size. Without that role, run etcd with --auto-compaction-retention and set "
              "compact to 0."},
-    {"etcd", "password_file", &option_text, AT(password_file), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/etcd-password", .is_fixed = true,
+    {"etcd", "password_file", &option_text, AT(password_file), .value = "", .max = PATH_BYTES, .is_fixed = true,
      .help = "File whose first line is the password of the etcd user."},
-    {"etcd", "import", &option_imports, LIST_AT(import), .value = "",
-     .sample = "skydns:/skydns, endpoints:/services, plain:/svc, plain:=user_service|video_service", .is_fixed = true,
+    {"etcd", "import", &option_imports, LIST_AT(import), .value = "", .is_fixed = true,
      .help = "Key ranges in etcd from which to import instances registered by other software, each as FORMAT:PREFIX. "
              "The skydns format is used by SkyDNS, CoreDNS and ExternalDNS, and the endpoints format by etcd's Go "
              "client. The plain format has keys such as /svc/web or /svc/web/a with values such as 10.0.0.5:8080. For "
@@ -192,8 +187,7 @@ static const struct option options[] = {
              "exists as long as its key does. The first label of a SkyDNS name below a domain in [dns] is the "
              "service, and deeper names become tags. Keys that cannot be served are logged as import_skipped."
              " Works with any store type."},
-    {"etcd", "export", &option_imports, LIST_AT(export), .value = "",
-     .sample = "skydns:/skydns, endpoints:/services, plain:/svc", .is_fixed = true,
+    {"etcd", "export", &option_imports, LIST_AT(export), .value = "", .is_fixed = true,
      .help = "Key ranges in etcd to which instances are exported for programs that read etcd directly, each as "
              "FORMAT:PREFIX with the same formats as the import option. An instance is exported while it is served in "
              "DNS, under a key that ends in rollcall-ID, where ID is the instance ID. Exported keys are never "
