@@ -1,5 +1,6 @@
 /* rollcall ls lists the services, or the instances and checks of one service. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/array.h"
@@ -607,6 +608,16 @@ static void keep_labelled(struct reply *instances, const char *label)
     instances->n = n_kept;
 }
 
+/* Orders the items of any listing. A service has a name; an instance or an override has some of the other fields. */
+static int compare_items(const void *a, const void *b)
+{
+    static const char *const fields[] = {"name", "service", "id", "host"};
+    int order = 0;
+    for (size_t i = 0; i < ARRAY_LEN(fields) && order == 0; i++)
+        order = strcmp(reply_field_text(a, fields[i], ""), reply_field_text(b, fields[i], ""));
+    return order;
+}
+
 /* Appends the table for the kind of request. For an empty list of services or instances, prints a note to stderr
  * instead. The table of instances makes further requests to the server. */
 static void write_text(const struct cli *cli, const struct ls_request *request, const struct reply *list,
@@ -658,6 +669,8 @@ int cli_cmd_ls(struct cli *cli, struct args *a)
         keep_labelled(&list, request.service.label);
     if (request.kind == LS_INSTANCES && list.n > 0)
         is_cluster = owners_fetch(cli, request.service.name, &list);
+    if (list.n > 1)
+        qsort(list.items, list.n, sizeof(*list.items), compare_items);
 
     if (cli->is_json)
         json_list(&out, &list);

@@ -7,6 +7,8 @@
 
 #include "base/array.h"
 #include "base/io/backoff.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "model/access/access.h"
 #include "cli/json.h"
@@ -52,20 +54,30 @@ static struct client_options operator_options(const struct client_options *confi
     return options;
 }
 
+/* Appends a line for a client, unless that is root on this host and is about to get a token. */
+static void write_client(const struct creation *c, const struct reply *client, struct buf *out)
+{
+    const char *address = reply_field_text(client, "client", "?");
+    const char *uid = ascii_after_prefix(address, "unix:");
+    bool is_http = strcmp(reply_field_text(client, "interface", ""), "http") == 0;
+    if (c->equips_host && !is_http && cstr_equal(uid, "0"))
+        return;
+
+    if (out->len == 0)
+        buf_puts(out, "These clients are connected or have recently made changes:\n");
+    buf_puts(out, uid != NULL ? "  the local user with ID " : "  ");
+    screen_text(out, uid != NULL ? uid : address);
+    buf_puts(out, is_http ? " (HTTP)\n" : " (rollcall protocol)\n");
+}
+
 static void write_locked_out(const struct creation *c, const struct reply *state, struct buf *out)
 {
     const struct reply *clients = reply_field_list(state, "clients");
     bool omits_agent = c->equips_host && reply_field(state, "leased_by_others") != NULL;
     const struct reply *leased = reply_field_list(state, omits_agent ? "leased_by_others" : "leased");
 
-    if (clients->n > 0)
-        buf_puts(out, "These clients are connected or have recently made changes:\n");
-    for (size_t i = 0; i < clients->n; i++) {
-        bool is_http = strcmp(reply_field_text(&clients->items[i], "interface", ""), "http") == 0;
-        buf_puts(out, "  ");
-        screen_text(out, reply_field_text(&clients->items[i], "client", "?"));
-        buf_puts(out, is_http ? " (HTTP)\n" : " (rollcall protocol)\n");
-    }
+    for (size_t i = 0; i < clients->n; i++)
+        write_client(c, &clients->items[i], out);
     if (clients->n == TOKEN_CLIENTS_MAX)
         buf_puts(out, "  and possibly more\n");
 

@@ -20,6 +20,7 @@
 #define US_PER_MS      1000
 #define AGE_MS         60000 /* the age of a failure is shown only from this age on */
 #define NAMES_MAX      26    /* maximum length of a list of service names in the summary */
+#define WORD_MAX       16    /* A longer word in the summary is a name. */
 
 /* The wording for each event kind, in the order in which the summary lists them. */
 static const struct phrase {
@@ -251,6 +252,17 @@ static void add_events(struct line *l, const struct notify_message *m)
         add(l, "%" PRIu32 " hosts %ssilent", m->n_silent_hosts, m->is_repeat ? "still " : "");
 }
 
+/* Returns how much of a summary that is too long fits before "...". The cut follows a whole word, unless that is far
+ * away, as within a long name. */
+static int shortened_len(const char *text)
+{
+    const int room = NOTIFY_SUMMARY_MAX - sizeof("...");
+    for (int len = room; len > room - WORD_MAX; len--)
+        if (strchr(" ,:;", text[len]) != NULL && strchr(" ,:;", text[len - 1]) == NULL)
+            return len;
+    return room;
+}
+
 char *notify_summary(const struct notify_message *m, char out[NOTIFY_SUMMARY_MAX])
 {
     struct line l = {0};
@@ -264,7 +276,7 @@ char *notify_summary(const struct notify_message *m, char out[NOTIFY_SUMMARY_MAX
     if (l.len < NOTIFY_SUMMARY_MAX)
         memcpy(out, l.text, l.len + 1);
     else
-        snprintf(out, NOTIFY_SUMMARY_MAX, "%.*s...", (int)(NOTIFY_SUMMARY_MAX - sizeof("...")), l.text);
+        snprintf(out, NOTIFY_SUMMARY_MAX, "%.*s...", shortened_len(l.text), l.text);
     return out;
 }
 

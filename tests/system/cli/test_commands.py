@@ -113,6 +113,22 @@ def test_ls_aligns_columns_and_shows_unhealthy_instances(server):
     assert s.cli("ls", "nobody").stderr == "no instances of nobody; see `rollcall explain nobody`\n"
 
 
+def test_ls_sorts_by_name_and_id(server):
+    s = server()
+    names = list("dbgaecf")
+    for name in names:
+        s.call("REGISTER", name, "10.0.0.5", 80)
+        s.call("REGISTER", "web", "10.0.0.5", ord(name), "ID", name)
+
+    def first_column(*args):
+        return [line.split()[0] for line in s.cli("ls", *args).stdout.split("\n\n")[0].splitlines()[1:]]
+
+    assert first_column() == sorted(names) + ["web"]
+    assert first_column("web") == sorted(names)
+    assert first_column("--host", "10.0.0.5") == sorted(names) + ["web"] * len(names)
+    assert [instance["id"] for instance in json.loads(s.cli("ls", "--json", "web").stdout)] == sorted(names)
+
+
 def test_ls_shows_a_healthy_instance_once(server):
     s = server()
     for id, status in (("good", "passing"), ("slow", "warning"), ("sick", "critical")):

@@ -89,6 +89,15 @@ def test_first_token_keeps_the_hosts_own_clients_working(boot):
     assert a.path("/run/heard").read_text() == ""
 
 
+def test_first_token_asks_nothing_if_root_and_the_agent_are_the_only_clients(boot):
+    [a] = boot("a")
+    start_standalone_server(a)
+    wait_until(lambda: a.resolve(a, "own"))
+    a.run("rollcall register script 10.0.0.9 80 --ttl 0")
+    assert "These clients" not in a.run("rollcall token create shop write=web </dev/null").stderr
+    a.run("rollcall deregister script 10.0.0.9:80")
+
+
 @pytest.mark.parametrize("closed", ["yes", "no"])
 def test_local_tokens_do_not_lock_out_a_server_that_has_lost_its_state(boot, closed):
     [a] = boot("a")

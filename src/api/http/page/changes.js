@@ -1,6 +1,6 @@
-// The list of recent changes. Failures come first.
+// The list of recent changes, newest first.
 //
-// They are read from the alert history, which gives their reasons, outlasts a restart of the server, and does not lose
+// Failures are read from the alert history, which gives their reasons, outlasts a restart of the server, and does not lose
 // them to a burst of registrations. All other rows come from the event stream.
 
 import {$, duration, fold, h, service_link} from "./dom.js"
@@ -9,8 +9,8 @@ import {get} from "./net.js"
 export const CHANGES_KEPT = 1000 // more than are shown, so that the page of a service can list its own
 const ALERTS_KEPT = 200
 const ROWS_MAX = 50
-const FIRST_MAX = 20 // failures that precede newer changes
-const PAST_FIRST_US = 86400e6 // a resolved failure, an expiry or a crash stays among them for a day
+const PINNED_MAX = 20 // failures that newer changes do not push out of the list
+const PINNED_US = 86400e6 // a resolved failure, an expiry or a crash stays among them for a day
 const REPLACE_MERGE_US = 2e6 // some clients add checks to a registration with further requests
 const RELOAD_PAUSE_MS = 500
 
@@ -89,12 +89,12 @@ function failure_rows() {
   return rows
 }
 
-// Returns the failures that go first: the open ones, and then the resolved ones, each starting with the newest.
-function first_rows(failures) {
+// Returns the failures that must stay in the list. It prefers open ones to resolved ones, and then the newest.
+function pinned_rows(failures) {
   const is_lasting = (f) => !f.ended && !["expired", "crashed"].includes(f.event)
-  const is_recent = (f) => (f.ended ?? f).time_us > Date.now() * 1000 - PAST_FIRST_US
+  const is_recent = (f) => (f.ended ?? f).time_us > Date.now() * 1000 - PINNED_US
   const current = failures.filter((f) => is_lasting(f) || is_recent(f)).reverse()
-  return [...current.filter((f) => !f.ended), ...current.filter((f) => f.ended)].slice(0, FIRST_MAX)
+  return [...current.filter((f) => !f.ended), ...current.filter((f) => f.ended)].slice(0, PINNED_MAX)
 }
 
 // ── rendering ──
@@ -112,20 +112,20 @@ function element(row) {
     h("span", {}, row.text, row.detail ? h("small", {}, ` ${row.detail}`) : null))
 }
 
+const newest_first = (a, b) => b.time_us - a.time_us || b.revision - a.revision
+
 export function draw() {
   const failures = failure_rows()
-  const first = first_rows(failures)
+  const pinned = pinned_rows(failures)
   const covered = new Set(failures.flatMap((f) => [f, f.ended]).filter(Boolean).map(event_key))
   const own = changes.filter(is_shown)
-  const others = [...failures.filter((f) => !first.includes(f)), ...own.filter(is_override).map(override_row)]
+  const others = [...failures.filter((f) => !pinned.includes(f)), ...own.filter(is_override).map(override_row)]
   for (const c of merge_steps(own.filter((c) => !is_override(c)))) {
     if (!covered.has(event_key(c))) others.push({...c, state: c.new, text: change_text(c)})
     else if (is_registration(c)) others.push({...c, state: "starting", text: c.kind}) // a failure tells the rest
   }
-  others.sort((a, b) => b.time_us - a.time_us || b.revision - a.revision)
-  const elements = [...first, ...others].slice(0, ROWS_MAX).map(element)
-  if (first.length > 0) elements[first.length]?.classList.add("after-failures")
-  $("changes").replaceChildren(...elements)
+  const rows = [...pinned, ...others.sort(newest_first)].slice(0, ROWS_MAX)
+  $("changes").replaceChildren(...rows.sort(newest_first).map(element))
 }
 
 // ── loading ──

@@ -66,6 +66,8 @@ function draw() {
     fill(row, shown[i], i)
   }
   for (const row of spare) row.remove()
+  const n_below = shown.length - Math.round((box.scrollTop + box.clientHeight) / ROW)
+  setText($("below"), n_below > 0 ? `↓ Scroll the list for ${number(n_below)} more` : "")
   const at = shown.findIndex((s) => s.name === selected)
   if (rows.has(at)) box.setAttribute("aria-activedescendant", `service-${at}`)
   else box.removeAttribute("aria-activedescendant")

@@ -262,7 +262,20 @@ def test_tap_opens_a_service_at_its_top_and_back_returns(page, link):
         b.resize(1280, 800)
 
 
-def test_changes_merge_steps_and_put_failures_first(page):
+def test_a_phone_is_told_that_the_list_of_services_scrolls(page):
+    b = page.page
+    for i in range(13):
+        page.call("REGISTER", f"web-{i:02}", "10.0.0.5", 80)
+    b.resize(390, 800, is_phone=True)
+    try:
+        b.wait(lambda: "Scroll the list for 2 more" in b.texts("nav")[0])
+        b.run("document.querySelector('#services').scrollTop = 1000")
+        b.wait(lambda: "Scroll" not in b.texts("nav")[0])
+    finally:
+        b.resize(1280, 800)
+
+
+def test_changes_merge_steps_and_are_in_time_order(page):
     b = page.page
     for one in "abc":
         page.call("REGISTER", "web", "10.0.0.5", 80, "ID", one, "CHECK", "ttl 1h")
@@ -273,8 +286,8 @@ def test_changes_merge_steps_and_put_failures_first(page):
     for line in ("REPORT web a CRITICAL <full>", "REPORT web b CRITICAL slow", "REPORT web b PASSING", "DRAIN web c",
                  "DEREGISTER web c"):
         page.call(*line.split())
-    expected = ["web a critical ttl 1h: <full>", "web b critical, recovered after N s ttl 1h: slow",
-                "web c drained, deregistered", *registered]
+    expected = ["web c drained, deregistered", "web b critical, recovered after N s ttl 1h: slow",
+                "web a critical ttl 1h: <full>", *registered]
     b.wait(lambda: [re.sub(r"\d+ s", "N s", row) for row in changes(b)] == expected)
 
 
@@ -301,12 +314,15 @@ def test_an_earlier_failure_is_shown_without_the_event_stream(server, chromium):
     finally:
         b.block()
     b.wait(lambda: len(changes(b)) > 1)
-    assert changes(b)[0] == "web a critical ttl 1h: refused"
+    assert changes(b)[-1] == "web a critical ttl 1h: refused"
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "b", "CHECK", "ttl 1h")
     s.call("REPORT", "web", "b", "PASSING")
     s.call("REPORT", "web", "b", "CRITICAL", "slow")
-    b.wait(lambda: changes(b)[:3] == ["web b critical ttl 1h: slow", "web a critical ttl 1h: refused",
-                                      "web b registered, passing"])
+    b.wait(lambda: changes(b)[:2] == ["web b critical ttl 1h: slow", "web b registered, passing"])
+    for port in range(60, 120):
+        s.call("REGISTER", "db", "10.0.0.6", port)
+        b.wait(lambda last=f"-{port} ": last in changes(b)[0])  # The page keeps up with the short history.
+    assert changes(b)[48:] == ["web b critical ttl 1h: slow", "web a critical ttl 1h: refused"]
 
 
 def test_every_listed_name_resolves(page):

@@ -82,7 +82,8 @@ def test_first_token_names_the_clients_that_lose_access(server):
             done = as_root(s, "create", "boss", "admin", check=False, stdin=answer)
             assert done.returncode == 1 and done.stdout == "" and not is_closed(s)
         assert set(re.findall("^  (.*)", done.stderr, re.M)) == {
-            "127.0.0.1 (rollcall protocol)", "127.0.0.1 (HTTP)", f"unix:{os.geteuid()} (rollcall protocol)", "web"}
+            "127.0.0.1 (rollcall protocol)", "127.0.0.1 (HTTP)", "web",
+            f"the local user with ID {os.geteuid()} (rollcall protocol)"}
         as_root(s, "create", "boss", "admin", stdin="y\n")
         assert c.line("PING").startswith("NOAUTH") and b"data" not in stream.reply.read()
     stream.close()
