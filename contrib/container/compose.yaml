@@ -78,7 +78,7 @@ services:
     command:
       - sh
       - -c
-      - while sleep 1; do curl -sS -o /dev/null -w '%{http_code} from %{remote_ip}\n' web.service.local; done
+      - while sleep 1; do curl -sS --noproxy '*' -o /dev/null -w '%{http_code} from %{remote_ip}\n' web.service.local; done
 
 networks:
   default:

@@ -18,6 +18,7 @@ script=$(readlink -f "$0")
 bin=${script%/*}
 PATH=$bin:$PATH:@sbindir@:/usr/sbin:/sbin
 unset "${!ROLLCALLD_OPT_@}" "${!ETCDCTL_@}"
+unset https_proxy HTTPS_PROXY # etcdctl would reach the members through it.
 
 subject=cluster
 [[ ${0##*/} != *resolver* ]] || subject=resolver

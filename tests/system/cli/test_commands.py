@@ -136,7 +136,7 @@ def test_ls_shows_a_healthy_instance_once(server):
         s.cli("report", "web", id, status, f"feels {id}")
     table, details = s.cli("ls", "web").stdout.split("\n\n")
     assert table.count("good") == 1 and table.count("deploy") == 3
-    assert details == "slow  warning   ttl 1h  feels slow\nsick  critical  ttl 1h  feels sick\n"
+    assert details == "sick  critical  ttl 1h  feels sick\nslow  warning   ttl 1h  feels slow\n"
     for words in (["--checks", "web"], ["web", "--checks"]):
         assert s.cli("ls", *words).stdout.endswith(f"\n\ngood  passing   ttl 1h  feels good\n{details}")
     for words in (["--checks"], ["--checks", "--overrides"]):

@@ -19,7 +19,7 @@ from source_tree import source_path
 from waiting import TIMEOUT_S, wait_until
 
 # Read-only commands are retried, because records rotate and health checks are asynchronous.
-RETRIED = ("dig ", "getent ", "curl -sS http:", "rollcall ls ", "rollcall explain ")
+RETRIED = ("dig ", "getent ", "curl -sS ", "rollcall ls ", "rollcall explain ")
 # The shell is root, and its namespaces might not contain these.
 STOPS_HOST = re.compile(r"(?<![\w-])(reboot|shutdown|poweroff|halt|kexec)(?![\w-])")
 # Gives the shell its own /etc, /var/lib, /var/backups and /usr/local/bin, laid out as by the Debian packages.
@@ -31,6 +31,8 @@ rm -rf /etc/rollcall && install -d -m 2755 -g rollcall /etc/rollcall /etc/rollca
 touch /etc/rollcall/{rollcalld.conf,client.conf,samples/rollcalld.conf} &&
 install -d -o rollcall -g rollcall /var/lib/rollcall /run/rollcall
 """
+# The guides must also work in a company's shell, here with a proxy that is down.
+COMPANY_SHELL = "umask 077; export {http,https}_proxy=http://127.0.0.1:9"
 # The shell is already root, the build's prefix is unknown, and redis-cli must print what it does on a terminal.
 PRELUDE = """
 set -o pipefail
@@ -72,6 +74,7 @@ class Terminal:
         self.run(INSTALL)
         self.run(f'{PRELUDE}\nPATH={os.path.dirname(os.environ["ROLLCALL"])}:/usr/local/bin:$PATH')
         self.write("/usr/local/bin/systemctl", SYSTEMCTL)
+        self.run(COMPANY_SHELL)
 
     def use_default_client_settings(self):
         """ROLLCALL_CONFIG also hides the local tokens, so this links the build's own directory instead."""
@@ -85,7 +88,7 @@ class Terminal:
         self.home = Path("/var/lib/home")
         print(f"setpriv --reuid nobody --regid nogroup --clear-groups env -i HOME={self.home} "
               "PATH=/usr/local/bin:/usr/bin bash", file=self.shell.stdin, flush=True)
-        self.run("id -un", "nobody")
+        self.run(f"{COMPANY_SHELL}; id -un", "nobody")
 
     def prints(self, command, expected):
         """Returns whether the command succeeds with the expected output, in which "..." matches any text."""

@@ -92,10 +92,10 @@ def test_guide_loses_no_request(tmp_path):
 
         t.write("/etc/rollcall/rollcalld.conf", "[registry]\nservices_dir =")  # The agent reads the files.
         t.write("/etc/rollcall/conf.d/migration.conf", guide.take("[dns]"))
-        guide.take("sudo systemctl restart")
+        guide.run("sudo rollcalld -t")
         t.start_server()
         t.write("/etc/rollcall/conf.d/consul.conf", guide.take("[dns]"))
-        guide.take("sudo systemctl restart")
+        guide.run("sudo rollcalld -t")
         t.stop_server()
         t.start_server()
         guide.run("dig")

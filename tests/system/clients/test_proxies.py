@@ -7,6 +7,7 @@ import json
 import re
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -14,6 +15,7 @@ import hosts
 from client_environment import SERVICE, example
 from guide import steps
 from lan import Lan
+from source_tree import source_path
 from tools import Tool
 from waiting import wait_until
 from web_servers import GRPC_SERVERS, NGINX, get, start_nginx
@@ -106,6 +108,19 @@ def test_haproxy_with_the_longest_instance_names(lan):
     start_haproxy(lan.client, example("haproxy.cfg"))
     wait_until(lambda: get(lan))
     assert_all_are_used(lambda: get(lan), 200)
+
+
+def test_haproxy_with_the_name_server_of_the_migration_guide_uses_all_of_nomads_instances(lan):
+    for n, address in enumerate(addresses(24)):
+        lan.register({address: 1}, "web", "ID", f"nomad-task-{n:08}-7c1e-4b52-9d0a-3f6b8e21c4d7-group-web-http")
+    guide = Path(source_path("docs/migrating-from-consul.md")).read_text(encoding="utf-8")
+    settings = re.findall("`((?:nameserver|accepted_payload_size) .*?)`", guide)
+    start_haproxy(lan.client, "\n".join([
+        "resolvers rollcall", *settings, "backend web",
+        "server-template web 32 _web._tcp.service.local resolvers rollcall resolve-opts allow-dup-ip init-addr none\n"
+    ]).replace("10.0.0.53", "127.0.0.1"))
+    used = set()
+    wait_until(lambda: used.add(get(lan)) or used >= set(addresses(24)))
 
 
 def test_haproxy_uses_instances_that_share_an_address(lan):

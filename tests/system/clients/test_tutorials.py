@@ -126,7 +126,7 @@ def test_access_control(terminal, guide):
     terminal.run("! rollcall --token-file shop.token ls && rollcall --token-file shop.2.token ls")
     guide.run("(umask 077")  # gives shop a new secret
     terminal.run("rollcall --token-file new.token register web 10.0.0.5 80 --id a --ttl 0")
-    terminal.run('curl -f -X DELETE -H "X-Consul-Token: $(cat new.token)" 127.0.0.1:8500/v1/instances/web/a')
+    terminal.run('curl -f -x "" -X DELETE -H "X-Consul-Token: $(cat new.token)" 127.0.0.1:8500/v1/instances/web/a')
     event = guide.take("event=deregistered")
     terminal.wait("sed s/127.0.0.1/10.0.0.5/ rollcalld.log", f"... {event} ...")
     terminal.run(guide.take("sudo rollcall token create shop") + " >new.token")  # raises the quotas
@@ -153,8 +153,17 @@ def test_alerts(terminal, guide):
     for request in ("... Title: web: down Priority: urgent ... none left", '... "text": "none left" ...'):
         terminal.write("script", guide.take("#!/bin/sh"))
         terminal.start(r"printf 'HTTP/1.1 204 OK\r\n\r\n' | nc -l 127.0.0.1 80")
-        terminal.wait("./script http://127.0.0.1/")
+        terminal.wait("no_proxy=127.0.0.1 ./script http://127.0.0.1/")
         terminal.wait("cat job", request)
+
+    terminal.write("/usr/local/bin/notify-phone", guide.take("#!/bin/sh"))
+    terminal.write("/etc/rollcall/rollcalld.conf",
+                   "[notify chat]\ntype = exec\ncommand = /usr/local/bin/notify-phone http://hooks.example.com/T0")
+    terminal.run("echo 127.0.0.1 proxy.example.com >>/etc/hosts")
+    terminal.start_server()
+    terminal.start(r"printf 'HTTP/1.1 204 OK\r\n\r\n' | nc -l 127.0.0.1 3128")
+    terminal.wait("rollcall notify test chat")
+    terminal.wait("cat job", 'POST http://hooks.example.com/T0 ... "text": "... test ...')
     guide.finish()
 
 
@@ -181,6 +190,12 @@ def test_applications(terminal, guide):
     terminal.run("javac App.java && jar cfe app.jar App App.class")
     terminal.write("/etc/java-dns.security", guide.take("networkaddress"))
     terminal.run(guide.take("java"), "unknown 10.0.0.5 10.0.0.6")
+
+    terminal.run("rollcall register api 127.0.0.11 8080 --ttl 0")
+    terminal.start(f"{BUILD}/contrib/demo 127.0.0.11 8080 a")
+    terminal.run("! curl api.service.local:8080")
+    guide.run("export no_proxy")
+    terminal.wait("curl -sS api.service.local:8080", "hello from a")
     guide.finish()
 
 
@@ -217,7 +232,7 @@ def test_health_checks(terminal, guide):
     terminal.write("/usr/local/bin/pg_isready", '#!/bin/sh\necho "$*"\n[ "$2" != 10.0.0.24 ]')
     terminal.write("/usr/local/bin/check-postgres", guide.take("#!/bin/sh"))
     terminal.write("/etc/rollcall/conf.d/scripts.conf", guide.take("[script"))
-    guide.take("sudo systemctl restart")
+    guide.run("sudo rollcalld -t")
     terminal.stop_server()
     terminal.start_server()
     terminal.write("/etc/rollcall/services.d/billing.json", guide.take("{"))
@@ -234,7 +249,7 @@ def test_health_checks(terminal, guide):
 @pytest.mark.extended
 def test_installation(terminal, guide):
     terminal.start_server()
-    terminal.run("touch /etc/rollcall/service.internal.zone")
+    terminal.run("install -m 0640 /dev/null /etc/rollcall/service.internal.zone")
     guide.finish()
 
 
@@ -283,10 +298,10 @@ def test_migrating_from_consul(terminal, guide):
     terminal.write("/etc/consul.d/db.hcl", '{"service": [{"name": "db", "address": "10.0.0.7", "port": 5432}]}')
     terminal.use_default_client_settings()
     terminal.write("/etc/rollcall/conf.d/migration.conf", guide.take("[dns]"))
-    guide.take("sudo systemctl restart")
+    guide.run("sudo rollcalld -t")
     terminal.start_server()
     terminal.write("/etc/rollcall/conf.d/consul.conf", guide.take("[dns]"))
-    guide.take("sudo systemctl restart")
+    guide.run("sudo rollcalld -t")
     terminal.stop_server()
     terminal.start_server()
     terminal.run("rollcall register web 10.0.0.6 8080 --ttl 0")
@@ -297,7 +312,7 @@ def test_migrating_from_consul(terminal, guide):
 @pytest.mark.soak
 def test_monitoring(terminal, guide):
     terminal.start_server()
-    request = "curl -sS -H 'Host: rollcall.example.com' 127.0.0.1:8500/v1/catalog/services"
+    request = "curl -sS -x '' -H 'Host: rollcall.example.com' 127.0.0.1:8500/v1/catalog/services"
     terminal.run(request, "... rejected to prevent DNS rebinding ...")
     guide.run("rollcall status")
     terminal.run("rollcall register web 10.0.0.1 80 --id a --ttl 0")

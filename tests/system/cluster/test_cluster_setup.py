@@ -25,6 +25,12 @@ def act_as_node(thief, server, token):
     return thief.run(f"cd {thief.state}; {client} NODE 1 c {token}").stdout
 
 
+def test_init_ignores_a_web_proxy(boot):
+    [a] = boot("a")
+    a.env["https_proxy"] = "http://127.0.0.1:9"
+    create_servers(a)
+
+
 def test_init_hands_service_files_to_its_own_agent(boot):
     [a] = boot("a")
     definition = {"service": {"name": "db", "id": "one", "address": "10.0.0.9", "port": 80}}

@@ -68,7 +68,7 @@ static const char *remedy_of(const struct transfer *t, CURLcode code)
     case CURLE_LOGIN_DENIED:
         return "the login was rejected; check user and password_file";
     case CURLE_COULDNT_RESOLVE_HOST:
-        return "check the host name";
+        return "check the host name; notifiers use no proxy";
     case CURLE_COULDNT_CONNECT:
         return firewall;
     case CURLE_SSL_CONNECT_ERROR:
