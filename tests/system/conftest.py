@@ -59,6 +59,9 @@ NOT_CORE = {"third_party", "extended", "cluster", "sync", "previous_release"}
 
 internal_errors = []
 
+# Python's HTTP and SMTP servers look up their own name, and would wait for this machine's name server.
+socket.getfqdn = lambda name="": name or "localhost"
+
 if pytest.__version__.startswith("6."):  # for tests/install/oldest
     pytest.Item.path = property(lambda item: pathlib.Path(item.fspath))
 

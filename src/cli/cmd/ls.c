@@ -608,10 +608,10 @@ static void keep_labelled(struct reply *instances, const char *label)
     instances->n = n_kept;
 }
 
-/* Orders the items of any listing. A service has a name; an instance or an override has some of the other fields. */
+/* Orders services by their name, and instances by their service and ID. */
 static int compare_items(const void *a, const void *b)
 {
-    static const char *const fields[] = {"name", "service", "id", "host"};
+    static const char *const fields[] = {"name", "service", "id"};
     int order = 0;
     for (size_t i = 0; i < ARRAY_LEN(fields) && order == 0; i++)
         order = strcmp(reply_field_text(a, fields[i], ""), reply_field_text(b, fields[i], ""));
@@ -669,7 +669,7 @@ int cli_cmd_ls(struct cli *cli, struct args *a)
         keep_labelled(&list, request.service.label);
     if (request.kind == LS_INSTANCES && list.n > 0)
         is_cluster = owners_fetch(cli, request.service.name, &list);
-    if (list.n > 1)
+    if (request.kind != LS_OVERRIDES && list.n > 1)
         qsort(list.items, list.n, sizeof(*list.items), compare_items);
 
     if (cli->is_json)

@@ -68,6 +68,8 @@ class Server:
             wanted["server.state_dir"] = self.directory
         if not dev and os.geteuid() == 0:
             wanted["server.user"] = "root"  # The default user may not exist on this machine.
+        if (options or {}).get("store.type") == "etcd":
+            wanted["etcd.node"] = "a"  # Not every host name is a valid node name.
         if dns is not None:
             wanted["dns.listen"] = dns
         if registry is not None:
@@ -271,6 +273,10 @@ class Server:
             raise AssertionError(f"rollcall {' '.join(map(str, args))} exited with status "
                                  f"{done.returncode}:\n{done.stdout}{done.stderr}")
         return done
+
+    def doctor(self, *args):
+        """Returns what `rollcall doctor` prints, without letting it use this machine's resolv.conf."""
+        return self.cli("doctor", "--root", self.directory, *args, check=False).stdout
 
     @staticmethod
     def _program(command, args, check, stdin):

@@ -28,7 +28,7 @@ def test_a_standalone_server_lists_its_hosts(server, start_agent):
 
     s.call("REGISTER", "web", "10.0.0.6", 80, "HOLDER", "abcdefgh", "HOST_NAME", "missed", "HOST_ADDRESS", "10.0.0.6")
     assert ["missed", "10.0.0.6", "<2.1"] in [line.split()[:3] for line in s.cli("hosts").stdout.splitlines()]
-    assert "on missed at 10.0.0.6, the agent has version <2.1" in s.cli("doctor", check=False).stdout
+    assert "on missed at 10.0.0.6, the agent has version <2.1" in s.doctor()
     env = {**os.environ, "ROLLCALL_SERVER": f"{s.registry_host}:{s.registry_port}"}
     assert "missed" in subprocess.check_output([os.environ["ROLLCALL"], "cluster", "list"], env=env, text=True)
 
@@ -79,7 +79,7 @@ def test_the_second_machine_with_a_name_is_told(server, start_agent, tmp_path, w
         agents[-1].wait_log("event=connected")
     wait_until(lambda: any(host["name_holder"] for host in listed(s)))
     assert s.query_records(s.name("debian", "node"), "A") == ["10.0.0.5"]
-    assert "on debian at 10.0.0.6, the host name is also that of 10.0.0.5" in s.cli("doctor", check=False).stdout
+    assert "on debian at 10.0.0.6, the host name is also that of 10.0.0.5" in s.doctor()
     if waits_for_alert:
         alert, = wait_until(lambda: listed(s, "alerts"), deadline=120)
         assert (alert["id"], alert["severity"]) == ("hostname debian", "warning")

@@ -73,7 +73,7 @@ def test_drain_removes_from_dns_and_off_restores(server):
     assert s.query_records("web.service.local", "A") == ["10.0.0.1"]
     done = s.cli("drain", "--wait", "--except", "web", "web", "10-0-0-1-80")
     assert done.stdout.splitlines() == ["draining, safe to stop in 5s", "safe to stop"]
-    assert "all instances of web are drained" in s.cli("doctor", check=False).stdout
+    assert "all instances of web are drained" in s.doctor()
     assert s.query_records("web.service.local", "A") == []
     s.cli("drain", "--off", "web", "10-0-0-1-80")
     assert s.query_records("web.service.local", "A") == ["10.0.0.1"]

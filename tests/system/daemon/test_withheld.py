@@ -111,7 +111,7 @@ def test_the_log_an_alert_and_the_client_report_it(server):
     for name in ("shop", "good.shop", "v1.shop"):
         text = s.cli("explain", name, check=False).stdout
         assert "has crashed this server" in text and "is served" not in text
-    assert "shop has crashed the server" in s.cli("doctor", check=False).stdout
+    assert "shop has crashed the server" in s.doctor()
     assert "not in DNS (has crashed the server)" in s.cli("ls").stdout
     assert "has crashed this server" in s.cli("pick", "shop", check=False).stderr
     assert ids(s, "shop") == {"good", "bug-abort"}

@@ -88,7 +88,7 @@ def test_doctor_warns_about_different_ports(server):
     s = server()
 
     def findings(*args):
-        found = json.loads(s.cli("--json", "doctor", "--root", s.directory, *args, check=False).stdout)
+        found = json.loads(s.doctor("--json", *args))
         return [(f["state"], f["message"]) for f in found if f["check"] == "ports"]
 
     for address in ("10.0.0.1", "10.0.0.2"):

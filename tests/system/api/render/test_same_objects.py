@@ -111,15 +111,24 @@ def assert_command(s, over_http, command, from_cli):
     assert_same(over_http, resp(s, 3, *command), resp(s, 2, *command), from_cli)
 
 
+def in_order_of(model, listing):
+    """`rollcall ls` sorts what the server lists in any order."""
+    def identity(item):
+        return item.get("name"), item.get("service"), item.get("id")
+
+    return sorted(listing, key=lambda item: list(map(identity, model)).index(identity(item)))
+
+
 def test_instances_checks_and_regions(s):
     wait_until(lambda: any(i.get("resolved") for i in cli(s, "ls", "web")), what="localhost is resolved")
     service = get(s, "/v1/services/web")
-    assert_command(s, service["instances"], ["LIST", "web"], cli(s, "ls", "web"))
+    assert_command(s, service["instances"], ["LIST", "web"], in_order_of(service["instances"], cli(s, "ls", "web")))
     rich = next(i for i in service["instances"] if i["id"] == "rich")
     assert rich["served"] is True and rich["draining"] is False and rich["file"] is None
     assert {"check_tags", "override_weight", "host_drain", "resolved"} <= {k for i in service["instances"] for k in i}
     assert_same(service["regions"], resp(s, 3, "REGIONS", "web"), resp(s, 2, "REGIONS", "web"), service["regions"])
-    assert_command(s, get(s, "/v1/host-instances/10.1.0.3"), ["HOST", "10.1.0.3"], cli(s, "ls", "--host", "10.1.0.3"))
+    on_host = get(s, "/v1/host-instances/10.1.0.3")
+    assert_command(s, on_host, ["HOST", "10.1.0.3"], in_order_of(on_host, cli(s, "ls", "--host", "10.1.0.3")))
     assert_command(s, get(s, "/v1/overrides"), ["OVERRIDE"], cli(s, "ls", "--overrides"))
 
 
@@ -127,7 +136,8 @@ def test_services_alerts_and_silences(s):
     wait_until(lambda: resp(s, 3, "EXPLAIN"), what="the service gone has expired")
     services = get(s, "/v1/services")
     assert services[-1]["name"] == "gone"
-    assert_same(services, *(resp(s, v, "LIST") + resp(s, v, "EXPLAIN") for v in (3, 2)), cli(s, "ls"))
+    assert_same(services, *(resp(s, v, "LIST") + resp(s, v, "EXPLAIN") for v in (3, 2)),
+                in_order_of(services, cli(s, "ls")))
     assert_command(s, get(s, "/v1/history"), ["EVENTS"], cli_lines(s, "events", "--alerts"))
     assert_command(s, get(s, "/v1/server")["silences"], ["SILENCE"], cli(s, "silence"))
     assert_command(s, resp(s, 3, "AUDIT"), ["AUDIT"], cli_lines(s, "events"))  # HTTP has no audit trail.

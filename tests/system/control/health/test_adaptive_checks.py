@@ -84,7 +84,7 @@ def test_last_instance_stays_in_dns(server):
     for _ in range(3):
         wait_for_a_probe(s)
     wait_until(lambda: state(s, "web", "a") == "critical")
-    outputs = [s.cli(command, "web", check=False).stdout for command in ("explain", "ls", "doctor")]
+    outputs = [s.cli(command, "web", check=False).stdout for command in ("explain", "ls")] + [s.doctor("web")]
     of_instance, of_host = s.cli("explain", "web", "a").stdout, s.cli("ls", "--host", "127.0.0.1").stdout
     if time.monotonic() - began < 25:
         for name, text in ("this name", outputs[0]), ("web", of_instance):

@@ -29,7 +29,7 @@ def backend(start_network):
 
 
 def warnings_of_doctor(s, *name):
-    found = json.loads(s.cli("doctor", "--json", *name, check=False).stdout)
+    found = json.loads(s.doctor("--json", *name))
     return "\n".join(f["message"] for f in found if (f["check"], f["state"]) == ("services", "warning"))
 
 

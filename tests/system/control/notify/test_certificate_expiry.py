@@ -67,7 +67,7 @@ def test_last_week_is_critical_and_the_alert_names_the_file(server, tmp_path):
         return [message["severity"] for message in json.loads("[" + text.replace("}{", "},{") + "]")]
 
     def finding():
-        command = [s.client, "-s", f"unix:{s.unix_path}", "doctor", "--json"]
+        command = [s.client, "-s", f"unix:{s.unix_path}", "doctor", "--json", "--root", s.directory]
         found, = (f for f in json.loads(subprocess.run(command, capture_output=True).stdout)
                   if f["message"].startswith("registry certificate:"))
         assert f"replace {pem}, and reload" in found["message"]

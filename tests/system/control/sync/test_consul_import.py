@@ -154,7 +154,7 @@ def test_unreadable_node_keeps_its_instances(importer, consul):
     others = json.dumps([consul.nodes["server"]]).encode()
     consul.fail(200, {}, b'[{"Node": "app1", "Services": [{"Proxy": %s}]}, %s' % (nested, others[1:]))
     wait_addresses(s, "web", ["10.0.0.1"])
-    assert "nodes are unreadable" in s.cli("doctor", check=False).stdout
+    assert "nodes are unreadable" in s.doctor()
     assert "key=app1" in s.wait_log("import_skipped")[0]
 
 
@@ -291,7 +291,7 @@ def test_outage_is_treated_like_silent_hosts(importer, consul):
 
         wait_addresses(s, "web", ["127.0.0.2", "127.0.0.3"])
         assert "Consul import" in s.cli("alerts", check=False).stdout
-        assert "from Consul is stalled: Consul responds with HTTP status 500" in s.cli("doctor", check=False).stdout
+        assert "from Consul is stalled: Consul responds with HTTP status 500" in s.doctor()
         assert "Consul is unavailable" in s.cli("ls", "web").stdout
         assert "Consul is unavailable" in s.cli("explain", "web").stdout
         stopping.close()
@@ -370,7 +370,7 @@ def test_services_that_acls_hide_cause_a_warning(importer, consul):
         consul.headers = {"X-Consul-Results-Filtered-By-Acls": "true"} if is_filtered else {}
         catch_up(s, consul)
         wait_until(lambda f=is_filtered: metrics(s)["rollcall_consul_import_filtered"] == f)
-        assert ("ACLs hide" in s.cli("doctor", check=False).stdout) == is_filtered
+        assert ("ACLs hide" in s.doctor()) == is_filtered
     [line] = s.wait_log("import_filtered")
     assert "level=warn" in line
 

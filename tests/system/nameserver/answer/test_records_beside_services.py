@@ -38,7 +38,7 @@ def load(s, text):
 
 
 def hidden_warnings(s):
-    findings = json.loads(s.cli("--json", "doctor", "--root", s.directory, check=False).stdout)
+    findings = json.loads(s.doctor("--json"))
     return [f["message"] for f in findings if f["state"] == "warning" and "hidden" in f["message"]]
 
 

@@ -84,8 +84,8 @@ def test_the_advice_for_different_ports_names_the_virtual_address(server, config
     s = server(config=config)
     for port in (80, 81):
         s.call("REGISTER", "web", "192.0.2.1", port)
-    for command in ("explain", "doctor"):
-        assert advice in " ".join(s.cli(command, "web", check=False).stdout.split()), command
+    for output in s.cli("explain", "web", check=False).stdout, s.doctor("web"):
+        assert advice in " ".join(output.split())
 
 
 def test_only_served_instances_of_the_lowest_priority_are_targets(server):
