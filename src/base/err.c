@@ -2,12 +2,11 @@
  * single line in the log and in a RESP error reply. */
 #include "base/err.h"
 
-#include <ctype.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "base/text/number.h"
+#include "base/text/cstr.h"
 #include "base/text/utf8.h"
 
 static void replace_control_chars(char *text)
@@ -22,30 +21,55 @@ static void replace_control_chars(char *text)
     }
 }
 
+PRINTF_LIKE(3, 0) static void set_message(struct err *e, int code, const char *fmt, va_list args)
+{
+    if (vsnprintf(e->text, sizeof(e->text), fmt, args) < 0)
+        e->text[0] = '\0';
+    replace_control_chars(e->text);
+    e->code = code;
+    e->file[0] = '\0';
+    e->line = 0;
+    e->os_errno = 0;
+}
+
 int err_set(struct err *e, int code, const char *fmt, ...)
 {
     if (e == NULL)
         return code;
     va_list args;
     va_start(args, fmt);
-    int n = vsnprintf(e->text, sizeof(e->text), fmt, args);
+    set_message(e, code, fmt, args);
     va_end(args);
-    if (n < 0)
-        e->text[0] = '\0';
-    replace_control_chars(e->text);
-    e->code = code;
     return code;
 }
 
-unsigned err_line(const struct err *e)
+int err_in_file(struct err *e, int code, const char *file, int os_errno, const char *fmt, ...)
 {
-    const char *end = strstr(e->text, ": ");
-    if (end == NULL || memchr(e->text, '"', (size_t)(end - e->text)) != NULL)
-        return 0;
-    const char *digits = end;
-    while (digits > e->text && isdigit((unsigned char)digits[-1]))
-        digits--;
-    return digits > e->text && digits[-1] == ':' ? (unsigned)number_at_start(digits) : 0;
+    if (e == NULL)
+        return code;
+    va_list args;
+    va_start(args, fmt);
+    set_message(e, code, fmt, args);
+    va_end(args);
+
+    CSTR_COPY(e->file, file);
+    e->os_errno = os_errno;
+    return code;
+}
+
+int err_at_line(struct err *e, int code, const char *file, unsigned line, const char *fmt, ...)
+{
+    if (e == NULL)
+        return code;
+    struct err reason;
+    va_list args;
+    va_start(args, fmt);
+    set_message(&reason, code, fmt, args);
+    va_end(args);
+
+    err_in_file(e, code, file, 0, "%s:%u: %s", file, line, reason.text);
+    e->line = line;
+    return code;
 }
 
 const char *err_string(int code)

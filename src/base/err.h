@@ -33,12 +33,16 @@ enum err_code {
 };
 
 #define ERR_TEXT_MAX 240
+#define ERR_FILE_MAX 120
 
 /* An error code with a message for the user. The caller provides the struct, or NULL, and the callee fills it in only
  * on failure. */
 struct err {
     int code;
     char text[ERR_TEXT_MAX]; /* One NUL-terminated line, truncated if necessary. */
+    char file[ERR_FILE_MAX]; /* The file at fault, or "". It is truncated likewise. */
+    unsigned line;           /* in that file, or 0 */
+    int os_errno;            /* why the file could not be used, or 0 */
 };
 
 /* Writes `code` and the formatted text to `e` (may be NULL) and returns `code`. */
@@ -47,8 +51,11 @@ int err_set(struct err *e, int code, const char *fmt, ...) PRINTF_LIKE(3, 4);
 /* Like err_set, with the generic message of `code`. */
 int err_set_code(struct err *e, int code);
 
-/* Returns LINE if the message begins with "FILE:LINE: ", and otherwise 0. */
-unsigned err_line(const struct err *e);
+/* Like err_set, and records the file at fault. `os_errno` may be 0. Neither is added to the text. */
+int err_in_file(struct err *e, int code, const char *file, int os_errno, const char *fmt, ...) PRINTF_LIKE(5, 6);
+
+/* Like err_set, and records the position. The text begins with "FILE:LINE: ". */
+int err_at_line(struct err *e, int code, const char *file, unsigned line, const char *fmt, ...) PRINTF_LIKE(5, 6);
 
 /* Returns the generic message for an error code. Never returns NULL. */
 const char *err_string(int code);

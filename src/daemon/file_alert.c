@@ -1,20 +1,17 @@
-/* The alert names only a position, because an error message may quote a secret from the file.
+/* Raises the alert "configuration". It names only a position, because an error message may quote a secret.
  *
  * Service files are watched. The other files are loaded again for as long as they fail, so that a correction ends the
  * alert even without a reload. */
-#include "config.h" /* _GNU_SOURCE */
-
 #include "daemon/file_alert.h"
-
-#include <string.h>
 
 #include "base/io/clock.h"
 #include "base/io/timer.h"
 #include "base/minmax.h"
 #include "daemon/server.h"
 
-#define REMEDY       "see `sudo rollcall doctor` or the log on the server's host"
-#define PAUSE_FACTOR 200 /* Loading blocks the control thread, so a pause this many times as long follows it. */
+#define REMEDY          "see `sudo rollcall doctor` or the log on the server's host"
+#define START_WILL_FAIL "is invalid or unreadable, so the next start will fail; " REMEDY
+#define PAUSE_FACTOR    200 /* Loading blocks the control thread, so a pause this many times as long follows it. */
 
 static void load_files_again(struct server *s)
 {
@@ -27,15 +24,10 @@ static void load_files_again(struct server *s)
         return;
     }
 
-    char *path = strstr(e.text, " /");
-    const char *position = "a file";
-    if (err_line(&e) != 0) {
-        *strstr(e.text, ": ") = '\0';
-        position = e.text;
-    } else if (path != NULL) {
-        position = strtok_r(path, " :", &path);
-    }
-    err_set(&a->reason, ERR_BADARG, "%.120s is invalid or unreadable, so the next start will fail; " REMEDY, position);
+    if (e.line != 0)
+        err_set(&a->reason, ERR_BADARG, "%s:%u " START_WILL_FAIL, e.file, e.line);
+    else
+        err_set(&a->reason, ERR_BADARG, "%s " START_WILL_FAIL, e.file[0] != '\0' ? e.file : "a file");
 }
 
 static void judge(struct server *s)

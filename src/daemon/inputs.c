@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/hash.h"
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "control/health/options.h"
@@ -83,15 +84,15 @@ static void set_default_user(struct config *c, bool is_dev)
         c->server.user = xstrdup(user);
 }
 
-/* Appends advice to the message in `e` if that reports "Permission denied". Returns `rc` unchanged. */
+/* Appends advice to the message in `e` if access to a file was denied. Returns `rc` unchanged. */
 static int add_permission_hint(int rc, struct err *e)
 {
     const struct group *group = getgrgid(getegid());
     size_t len = strlen(e->text);
-    if (strcasestr(e->text, strerror(EACCES)) == NULL)
+    if (e->os_errno != EACCES)
         return rc;
 
-    if (strstr(e->text, " /home/") != NULL || strstr(e->text, " /root/") != NULL)
+    if (ascii_has_prefix(e->file, "/home/") || ascii_has_prefix(e->file, "/root/"))
         snprintf(e->text + len, sizeof(e->text) - len, "; the systemd unit hides home directories, so move the file");
     else
         snprintf(e->text + len, sizeof(e->text) - len,
@@ -143,7 +144,7 @@ static int check_program(const char *command, struct err *e)
     CSTR_COPY_UNTIL(path, command, " \t");
     if (access(path, X_OK) == 0)
         return 0;
-    int rc = err_set(e, ERR_IO, "command %s: %s", path, strerror(errno));
+    int rc = err_in_file(e, ERR_IO, path, errno, "command %s: %s", path, strerror(errno));
     return add_permission_hint(rc, e);
 }
 

@@ -42,9 +42,14 @@ static int add_location(const struct zone_parser *parser, int rc, const struct e
 {
     if (rc == ERR_NOMEM)
         return err_set(parser->e, rc, "%.80s: %s", parser->source->file_name, err_string(rc));
-    if (rc != 0)
+    if (rc == 0)
+        return 0;
+    if (reason->os_errno == 0)
         return PARSE_ERROR(parser, "%s", reason->text);
-    return 0;
+
+    struct err located; /* The fault lies with an included file. */
+    zone_error(&located, parser->file_name, parser->line, "%s", reason->text);
+    return err_in_file(parser->e, ERR_FORMAT, reason->file, reason->os_errno, "%s", located.text);
 }
 
 static int read_name(const struct zone_parser *parser, const struct zone_word *w, struct dns_name *out)
@@ -335,7 +340,7 @@ int zone_parse(const struct zone_source *source, const struct dns_name *apex, ui
     zone_records_init(&parser.records);
     int rc = read_file(&parser, source->file_name, source->text, source->len);
     if (rc == 0 && parser.n_skipped > 0 && parser.records.n == 0) /* The file is for another zone. */
-        rc = err_set(e, ERR_FORMAT, "%s", parser.first_skipped.text);
+        rc = err_in_file(e, ERR_FORMAT, source->file_name, 0, "%s", parser.first_skipped.text);
     if (rc == 0)
         rc = zone_records_build(&parser.records, &parser.apex, out, e);
     if (rc == 0) {

@@ -33,19 +33,18 @@ struct zone_store {
 
 int zone_error(struct err *e, const char *file_name, size_t line, const char *fmt, ...)
 {
-    char text[ERR_TEXT_MAX];
+    char text[ERR_TEXT_MAX], shortened[sizeof("...") + FILE_NAME_MAX];
     size_t len = strlen(file_name);
-    const char *ellipsis = "";
     if (len > FILE_NAME_MAX) {
-        ellipsis = "...";
-        file_name += len - FILE_NAME_MAX;
+        snprintf(shortened, sizeof(shortened), "...%s", file_name + len - FILE_NAME_MAX);
+        file_name = shortened;
     }
     va_list args;
     va_start(args, fmt);
     if (vsnprintf(text, sizeof(text), fmt, args) < 0)
         text[0] = '\0';
     va_end(args);
-    return err_set(e, ERR_FORMAT, "%s%s:%zu: %s", ellipsis, file_name, line, text);
+    return err_at_line(e, ERR_FORMAT, file_name, (unsigned)line, "%s", text);
 }
 
 void zone_records_init(struct zone_records *r)

@@ -52,8 +52,9 @@ int items_reject_duplicates(struct decoder *d, const struct service_file_options
             continue;
         }
 
-        int rc = err_set(e, ERR_BADARG, "%s:%u: instance \"%s\" of service \"%s\" is already defined on line %u",
-                         o->label, item->line, item->spec->id, item->service, first->line);
+        int rc = err_at_line(e, ERR_BADARG, o->label, item->line,
+                             "instance \"%s\" of service \"%s\" is already defined on line %u", item->spec->id,
+                             item->service, first->line);
         if (!d->is_backup || o->on_invalid == NULL)
             return rc;
         o->on_invalid(o->arg, &(struct invalid_record){"instance", item->service, item->spec->id, e->text});

@@ -62,15 +62,15 @@ static int syntax_error(const struct json_source *t, const json_error_t *j)
 {
     if (j->text[0] == '\0' || json_error_code(j) == json_error_out_of_memory)
         return err_set(t->err, ERR_NOMEM, "%s: %s", t->label, err_string(ERR_NOMEM));
-    int line = (int)t->lines_before + MAX(j->line, 1);
+    unsigned line = t->lines_before + (unsigned)MAX(j->line, 1);
     if (json_error_code(j) == json_error_duplicate_key)
-        return err_set(t->err, ERR_BADARG, "%s:%d: %s", t->label, line, j->text);
+        return err_at_line(t->err, ERR_BADARG, t->label, line, "%s", j->text);
     /* Omit a string that jansson quotes, because it may be a check's secret. */
     int len = JSON_ERROR_TEXT_LENGTH;
     const char *quotation = strstr(j->text, " near '\"");
     if (quotation != NULL)
         len = (int)(quotation - j->text);
-    return err_set(t->err, ERR_BADARG, "%s:%d: invalid JSON: %.*s", t->label, line, len, j->text);
+    return err_at_line(t->err, ERR_BADARG, t->label, line, "invalid JSON: %.*s", len, j->text);
 }
 
 int json_source_parse(struct json_source *t, size_t len, struct json_pos *out)
@@ -244,7 +244,7 @@ int json_pos_error(struct json_source *t, const struct json_pos *p, int code, co
     write_path(p, path);
     if (p->at == NULL)
         return err_set(t->err, code, "%s: %s%s", t->label, path, message);
-    return err_set(t->err, code, "%s:%u: %s%s", t->label, json_pos_line(t, p), path, message);
+    return err_at_line(t->err, code, t->label, json_pos_line(t, p), "%s%s", path, message);
 }
 
 void json_pos_warn(struct json_source *t, const struct json_pos *p, const char *fmt, ...)

@@ -12,9 +12,9 @@ static int read_file(const char *path, struct buf *text, struct err *e)
 {
     int rc = file_read(path, text);
     if (rc == ERR_LIMIT)
-        return err_set(e, rc, "%.160s: the zone file exceeds 64 MiB", path);
+        return err_in_file(e, rc, path, 0, "%.160s: the zone file exceeds 64 MiB", path);
     if (rc != 0)
-        return err_set(e, rc, "cannot read the zone file %.160s: %s", path, strerror(errno));
+        return err_in_file(e, rc, path, errno, "cannot read the zone file %.160s: %s", path, strerror(errno));
     return 0;
 }
 
@@ -24,7 +24,8 @@ static int read_included(const char *path, struct buf *text, struct err *e)
 {
     struct stat status;
     if (stat(path, &status) != 0)
-        return err_set(e, errno == ENOENT ? ERR_NOTFOUND : ERR_IO, "cannot include %.160s: %s", path, strerror(errno));
+        return err_in_file(e, errno == ENOENT ? ERR_NOTFOUND : ERR_IO, path, errno, "cannot include %.160s: %s", path,
+                           strerror(errno));
     if (!S_ISREG(status.st_mode))
         return err_set(e, ERR_IO, "cannot include %.160s: not a regular file", path);
     return read_file(path, text, e);

@@ -63,12 +63,12 @@ struct token_position {
 /* Sets an error for the line. `word` is quoted after the reason, and may be NULL. */
 static int parse_error(const struct token_position *p, const char *reason, const char *word)
 {
-    char place[128] = "invalid rights";
-    if (p->label != NULL)
-        snprintf(place, sizeof(place), "%.100s:%u", p->label, p->line);
-    if (word == NULL)
-        return err_set(p->err, ERR_BADARG, "%s: %s", place, reason);
-    return err_set(p->err, ERR_BADARG, "%s: %s: \"%.64s\"", place, reason, word);
+    char quoted[ERR_TEXT_MAX] = "";
+    if (word != NULL)
+        snprintf(quoted, sizeof(quoted), ": \"%.64s\"", word);
+    if (p->label == NULL)
+        return err_set(p->err, ERR_BADARG, "invalid rights: %s%s", reason, quoted);
+    return err_at_line(p->err, ERR_BADARG, p->label, p->line, "%s%s", reason, quoted);
 }
 
 /* ── parsing a line ── */

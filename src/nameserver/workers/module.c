@@ -151,7 +151,7 @@ static int load_cookie_secrets(const char *path, struct cookie_secrets *out, str
     rc = cookie_secrets_parse(text, out, &reason);
     secret_free(text);
     if (rc != 0)
-        return err_set(e, rc, "cookie_secret_file %s: %s", path, reason.text);
+        return err_in_file(e, rc, path, 0, "cookie_secret_file %s: %s", path, reason.text);
     return 0;
 }
 

@@ -145,8 +145,8 @@ int ini_error(const struct ini_section *s, const char *key, struct err *e, const
     if (origin.label == NULL) /* The section is in no layer. */
         return err_set(e, ERR_BADARG, "[%s] %s: %s", heading, cstr_or_empty(key), reason);
     if (key == NULL)
-        return err_set(e, ERR_BADARG, "%s:%u: %s", origin.label, origin.line, reason);
-    return err_set(e, ERR_BADARG, "%s:%u: [%s] %s: %s", origin.label, origin.line, heading, key, reason);
+        return err_at_line(e, ERR_BADARG, origin.label, origin.line, "%s", reason);
+    return err_at_line(e, ERR_BADARG, origin.label, origin.line, "[%s] %s: %s", heading, key, reason);
 }
 
 const char *config_overridden(const struct config *c)
@@ -336,7 +336,7 @@ static int setting_put(struct ini_file *file, struct ini_section *s, const char 
 static void reader_fail(struct ini_input *r, int rc, const struct err *reason)
 {
     if (rc != 0 && r->rc == 0)
-        r->rc = err_set(r->e, rc, "%s:%u: %s", r->origin.label, r->origin.line, reason->text);
+        r->rc = err_at_line(r->e, rc, r->origin.label, r->origin.line, "%s", reason->text);
 }
 
 static bool is_space(char c)
@@ -468,8 +468,8 @@ static int layer_read(struct ini_file *file, const struct config_layer *layer, s
     if (line < 0)
         return err_set_code(e, ERR_NOMEM);
     if (line > 0)
-        return err_set(e, ERR_BADARG, "%s:%d: syntax error: expected [section], \"key = value\" or a comment", label,
-                       line);
+        return err_at_line(e, ERR_BADARG, label, (unsigned)line,
+                           "syntax error: expected [section], \"key = value\" or a comment");
     return 0;
 }
 

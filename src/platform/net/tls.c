@@ -211,7 +211,11 @@ static int load(struct tls *t, struct err *e)
     int bad_file = load_files(ctx, t);
     if (bad_file != FILES) {
         const char *path = t->files[bad_file].path;
-        int rc = err_set(e, ERR_BADARG, "%s: %s", path != NULL ? path : "the system's certificates", oldest_error());
+        if (path == NULL)
+            path = "the system's certificates";
+        unsigned long cause = ERR_peek_error();
+        int os_errno = ERR_SYSTEM_ERROR(cause) ? ERR_GET_REASON(cause) : 0;
+        int rc = err_in_file(e, ERR_BADARG, path, os_errno, "%s: %s", path, oldest_error());
         SSL_CTX_free(ctx);
         return rc;
     }

@@ -19,7 +19,7 @@
 /* Describes the error in errno for the file that `option` names, and returns ERR_IO. */
 static int fail(const char *path, const char *option, struct err *e)
 {
-    return err_set(e, ERR_IO, "%s %s: %s", option, path, strerror(errno));
+    return err_in_file(e, ERR_IO, path, errno, "%s %s: %s", option, path, strerror(errno));
 }
 
 /* Reads an open file of at most `max` bytes into an allocated, NUL-terminated string. Rejects a file
@@ -30,7 +30,8 @@ static int load_fd(int fd, const char *path, const char *option, size_t max, cha
     if (fstat(fd, &st) != 0)
         return fail(path, option, e);
     if ((st.st_mode & (S_IRWXO | S_IWGRP)) != 0)
-        return err_set(e, ERR_BADARG, "%s %s is accessible to other users; run chmod 0640 %s", option, path, path);
+        return err_in_file(e, ERR_BADARG, path, 0, "%s %s is accessible to other users; run chmod 0640 %s", option,
+                           path, path);
 
     struct buf text;
     buf_init(&text, max);
@@ -43,7 +44,7 @@ static int load_fd(int fd, const char *path, const char *option, size_t max, cha
         return 0;
     }
     if (rc == ERR_LIMIT)
-        rc = err_set(e, ERR_BADARG, "%s %s: the file exceeds %zu bytes", option, path, max);
+        rc = err_in_file(e, ERR_BADARG, path, 0, "%s %s: the file exceeds %zu bytes", option, path, max);
     else
         rc = fail(path, option, e);
     secret_free(text.data);
@@ -88,8 +89,8 @@ int password_load(const char *path, const char *option, char **out, struct err *
     len = strcspn(text, "\r\n");
     if (len == 0 || len > PASSWORD_MAX) {
         secret_free(text);
-        return err_set(e, ERR_BADARG, "%s %s: its first line must be the password, 1 to %d bytes", option, path,
-                       PASSWORD_MAX);
+        return err_in_file(e, ERR_BADARG, path, 0, "%s %s: its first line must be the password, 1 to %d bytes", option,
+                           path, PASSWORD_MAX);
     }
     explicit_bzero(text + len, strlen(text + len));
     *out = text;

@@ -59,6 +59,13 @@ def test_missing_file_is_named(server):
     wait_until(lambda: not alerts(s))
 
 
+def test_the_alert_names_a_path_with_a_space(server):
+    s = server(config="")
+    s.write("rollcalld.conf", "[registry]\npassword_file = /missing dir/secret\n")
+    reload(s, "reload_failed")
+    assert wait_until(lambda: alerts(s).get("configuration"))["reason"].startswith("/missing dir/secret is invalid or")
+
+
 def test_invalid_service_file_alerts_before_and_after_a_restart(server, start_agent, tmp_path):
     directory = tmp_path / "services.d"
     put(directory, "web.json", WEB)

@@ -117,11 +117,17 @@ static void error_text_is_sanitized_and_bounded(void **state)
     assert_non_null(err_string(0));
 }
 
-static void only_the_start_of_an_error_has_a_line(void **state)
+static void an_error_has_a_position_until_it_is_replaced(void **state)
 {
-    assert_int_equal(err_line(&(struct err){.text = "/etc/web.json:12: unexpected comma"}), 12);
-    assert_int_equal(err_line(&(struct err){.text = "/etc/web.json: permission denied"}), 0);
-    assert_int_equal(err_line(&(struct err){.text = "invalid check \"tcp://db:5432: x\""}), 0);
+    struct err e;
+    err_at_line(&e, ERR_BADARG, "my web.json", 12, "unexpected %s", "comma");
+    assert_string_equal(e.text, "my web.json:12: unexpected comma");
+    assert_string_equal(e.file, "my web.json");
+    assert_int_equal(e.line, 12);
+
+    err_set(&e, ERR_BADARG, "db:5432: refused");
+    assert_string_equal(e.file, "");
+    assert_int_equal(e.line, 0);
 }
 
 static void lease_clock_ignores_time_jumps(void **state)
@@ -428,7 +434,7 @@ int main(void)
         cmocka_unit_test(durations_use_shortest_exact_form),
         cmocka_unit_test(human_readable_durations_are_rounded),
         cmocka_unit_test(error_text_is_sanitized_and_bounded),
-        cmocka_unit_test(only_the_start_of_an_error_has_a_line),
+        cmocka_unit_test(an_error_has_a_position_until_it_is_replaced),
         cmocka_unit_test(lease_clock_ignores_time_jumps),
         cmocka_unit_test(dates_match_the_c_library),
         cmocka_unit_test(system_clocks_are_plausible),

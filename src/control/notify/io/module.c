@@ -513,7 +513,7 @@ static int load(struct config *c, void **files, struct err *e)
         if (rc == 0)
             rc = load_secret(to[i].secret_file, "secret_file", &to[i].secret, &reason);
         if (rc != 0)
-            return err_set(e, rc, "[notify %.63s] %s", to[i].name, reason.text);
+            return err_in_file(e, rc, reason.file, reason.os_errno, "[notify %.63s] %s", to[i].name, reason.text);
     }
     return 0;
 }

@@ -148,7 +148,7 @@ static void load_file(struct services *v, const struct services_file *f)
         report_file_error(v, name, e.text);
         if (e.code == ERR_NOMEM)
             hash = ~hash; /* The next scan may succeed. */
-        static_set_invalidate(v->set, name, hash, err_line(&e));
+        static_set_invalidate(v->set, name, hash, e.line);
     }
     buf_fini(&warnings);
 }

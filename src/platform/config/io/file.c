@@ -35,9 +35,10 @@ static int files_add(struct files *f, const char *path, struct err *e)
     int rc = file_read(path, text);
     f->layers[f->n++] = (struct config_layer){.label = label, .text = buf_cstr(text), .len = text->len};
     if (rc == ERR_LIMIT)
-        return err_set(e, rc, "%s is too large: a configuration file is limited to %d bytes", path, CONFIG_FILE_MAX);
+        return err_in_file(e, rc, path, 0, "%s is too large: a configuration file is limited to %d bytes", path,
+                           CONFIG_FILE_MAX);
     if (rc != 0)
-        return err_set(e, rc, "cannot read %s: %s", path, strerror(errno));
+        return err_in_file(e, rc, path, errno, "cannot read %s: %s", path, strerror(errno));
     return 0;
 }
 
@@ -82,7 +83,7 @@ static int files_add_drop_in(struct files *f, const char *path, struct err *e)
 {
     struct stat st;
     if (stat(path, &st) == 0 && S_ISFIFO(st.st_mode))
-        return err_set(e, ERR_IO, "cannot read %s: it is a FIFO", path);
+        return err_in_file(e, ERR_IO, path, 0, "cannot read %s: it is a FIFO", path);
     return files_add(f, path, e);
 }
 
@@ -96,11 +97,12 @@ static int files_add_drop_ins(struct files *f, const char *directory, struct err
         return 0;
     int n = scandir(directory, &entries, is_drop_in, compare_names);
     if (n < 0)
-        return err_set(e, ERR_IO, "cannot read %s: %s", directory, strerror(errno));
+        return err_in_file(e, ERR_IO, directory, errno, "cannot read %s: %s", directory, strerror(errno));
 
     int rc = 0;
     if (n > CONFIG_DROP_INS_MAX)
-        rc = err_set(e, ERR_LIMIT, "%s has too many files: at most %d", directory, CONFIG_DROP_INS_MAX);
+        rc = err_in_file(e, ERR_LIMIT, directory, 0, "%s has too many files: at most %d", directory,
+                         CONFIG_DROP_INS_MAX);
     for (int i = 0; i < n; i++) {
         snprintf(path, sizeof(path), "%s/%s", directory, entries[i]->d_name);
         if (rc == 0)
