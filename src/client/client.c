@@ -538,6 +538,7 @@ static int send_hello(struct client *c, struct err *e)
     if (rc == 0)
         c->feature_level = reply_field_number(&hello, "feature_level", 0);
     c->is_overloaded = reply_field_is_true(&hello, "overloaded");
+    c->is_server_full = reply_is_error(&hello, "LIMIT");
     reply_fini(&hello);
     return rc;
 }

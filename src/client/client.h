@@ -60,6 +60,7 @@ struct client {
     struct reply_source source;
     int64_t feature_level; /* from the latest HELLO */
     bool is_overloaded;    /* from the same: the server is behind with its clients, and so are its peers */
+    bool is_server_full;   /* from the same: the server has refused the connection with -LIMIT */
     uint64_t hello_ms;     /* when it was sent, on the monotonic clock */
 };
 

@@ -102,7 +102,8 @@ void doctor_safe_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX]
 /* Returns true if the C library searches the service domain, so that short names such as "web" resolve. */
 bool doctor_searches_services(const struct doctor *d);
 
-/* Connects, and appends the reply to INFO. Leaves the connection for the caller to close. Returns 0 or an error. */
+/* Connects, and appends the reply to INFO. Leaves the connection for the caller to close. Returns 0, ERR_UNAVAILABLE
+ * from a node that has not loaded its tokens from etcd, ERR_LIMIT from a full server, or another error. */
 int doctor_fetch_info(struct client *c, struct buf *out, struct err *e) MUST_CHECK;
 /* Returns true if the server runs with --dev. It is then not managed by systemd, and reads no configuration file by
  * default. */

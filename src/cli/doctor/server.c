@@ -13,6 +13,9 @@
 #include "base/text/ascii.h"
 #include "cli/cluster_status.h"
 
+#define ETCD_ADVICE "On each etcd host, run: sudo systemctl start etcd; sudo journalctl -u etcd -n 20\n"
+#define LOSS_ADVICE "If etcd has lost its data, see `init --restore` in rollcall-cluster(8).\n"
+
 /* ── server discovery through INFO ── */
 
 /* Returns true if `name` is a subdomain of `domain`. */
@@ -151,6 +154,8 @@ static void choose_service(struct doctor *d, struct client *c)
 int doctor_fetch_info(struct client *c, struct buf *out, struct err *e)
 {
     int rc = client_open(c, e);
+    if (rc == ERR_UNAVAILABLE && c->is_server_full)
+        return err_set(e, ERR_LIMIT, "the server refuses further clients; see [registry] clients and its file limit");
     if (rc != 0)
         return rc;
     struct reply r;
@@ -311,8 +316,11 @@ static bool advise_renewal(struct doctor *d, const char *error)
  * checks can continue. If there is one, it becomes d->address and the finding is a warning instead of an error. */
 static void report_unreachable(struct doctor *d, const struct err *e)
 {
-    if (advise_renewal(d, e->text)) {
+    if (advise_renewal(d, e->text) || e->code == ERR_LIMIT) {
         doctor_report(d, DOCTOR_ERROR, "%s", e->text);
+    } else if (e->code == ERR_UNAVAILABLE) {
+        buf_puts(&d->advice, ETCD_ADVICE LOSS_ADVICE);
+        doctor_report(d, DOCTOR_ERROR, "the node waits for etcd, and resolves no service name: %s", e->text);
     } else if (e->code != ERR_IO) {
         buf_printf(&d->advice, "Use --token-file FILE to authenticate, or --dns ADDRESS to check only DNS.\n");
         doctor_report(d, DOCTOR_ERROR, "%s", e->text);
@@ -513,9 +521,6 @@ void doctor_forwarding(struct doctor *d)
 }
 
 /* ── etcd ── */
-
-#define ETCD_ADVICE "On each etcd host, run: sudo systemctl start etcd; sudo journalctl -u etcd -n 20\n"
-#define LOSS_ADVICE "If etcd has lost its data, see `init --restore` in rollcall-cluster(8).\n"
 
 /* Reports a warning of cluster_summary_warn as a finding of the doctor `arg`. */
 static void warn(void *arg, const char *text)

@@ -202,6 +202,23 @@ def test_startup_waits_for_etcd(cluster):
     assert late.query_records("web.service.local", "A") == ["10.0.0.1"]
 
 
+@pytest.mark.parametrize("has_token", [False, True])
+def test_doctor_names_etcd_while_a_node_waits_for_it(cluster, tmp_path, has_token):
+    """The node cannot judge a token, because the stored ones are in etcd too."""
+    c = cluster(nodes=1)
+    c.etcd.stop()
+    dns, registry = (f"127.0.0.1:{port}" for port in free_ports(2))
+    late = c.add("late", start=False, dns=dns, registry=registry, options={"access.closed": "yes"})
+    late.launch()
+    late.wait_log("event=waiting_for_etcd")
+    (tmp_path / "token").write_text("a-stored-token\n")
+    token = ["--token-file", tmp_path / "token"] if has_token else []
+    done = subprocess.run([os.environ["ROLLCALL"], "-s", registry, *token, "doctor"], capture_output=True, text=True)
+    assert done.returncode == 1 and "systemctl start etcd" in done.stdout and "--token-file" not in done.stdout
+    c.etcd.start()
+    late.wait_ready()
+
+
 def test_status_and_ls_cover_all_nodes(cluster):
     """The client fetches lease and check details from the owner."""
     c = cluster(nodes=2)

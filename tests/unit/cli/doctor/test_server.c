@@ -261,6 +261,12 @@ static void missing_token_is_an_error_with_advice(void **state)
     assert_has(&f.output, "Use --token-file FILE");
 }
 
+static void full_server_is_not_taken_for_a_node_without_etcd(void **state)
+{
+    net_reply("HELLO", "-LIMIT too many clients");
+    expect(doctor_server, DOCTOR_ERROR, "[registry] clients");
+}
+
 static void assert_advised_address(const char *snippet, const char *address)
 {
     buf_reset(&d.advice);
@@ -442,6 +448,7 @@ int main(void)
         TEST(server_is_described_with_its_missing_listeners),
         TEST(server_is_found_by_dns_if_it_refuses_connections),
         TEST(missing_token_is_an_error_with_advice),
+        TEST(full_server_is_not_taken_for_a_node_without_etcd),
         TEST(advice_for_other_hosts_avoids_loopback),
         TEST(each_node_is_listed_once),
         TEST(advice_says_how_to_apply_the_configuration),
