@@ -100,7 +100,7 @@ test_owner() {
     resolves_all $gateway
     succeeds resolves d www.corp.example.com $second_upstream
     # systemd-resolved sends the reverse names of a link's own subnet only to that link's name servers.
-    [ "$1" = systemd-resolved ] || succeeds prints kept.service.local on d getent hosts 10.0.0.50
+    [ "$1" = systemd-resolved ] || succeeds prints app1.node.service.local on d getent -s dns hosts 10.0.0.5
     succeeds on d rollcall doctor web
     succeeds prints '^127.0.0.80:53$' on d sh -c "ss -Hlnptu | awk '/rollcalld/ { print \$5 }' | sort -u | xargs"
     succeeds on d rm -f /etc/rollcall/resolver/applied # as if the servers had changed

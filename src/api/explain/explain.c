@@ -14,7 +14,6 @@
 #include "base/text/cstr.h"
 #include "base/text/nearest.h"
 #include "control/notify/alerts.h"
-#include "dns/reverse.h"
 #include "model/registry/cluster/host.h"
 #include "model/registry/port_set.h"
 #include "nameserver/publish/virtual.h"
@@ -491,8 +490,8 @@ static bool describe_departure(struct explanation *x, const char *service)
     return true;
 }
 
-/* Adds the sentences for any name except the reverse name of a registered address: what it refers to, who has
- * deregistered its service, or else a similar name if it may be mistyped. */
+/* Adds the sentences that say what the name refers to and who has deregistered its service, or else a similar name if
+ * it may be mistyped. */
 static void describe_name(struct explanation *x)
 {
     if (x->service == NULL) {
@@ -574,12 +573,8 @@ static void describe_outage(struct explanation *x)
 static void write_sentences(struct explanation *x, const char *full_name, const char *const notes[2])
 {
     writer_open_array(x->w, "explanation");
-    for (size_t k = 0; k < x->match.n_at_address; k++) {
-        const struct instance *i = x->match.at_address[k];
-        add_sentence(x, "The instance %s of %s is registered at this address.", i->spec->id, i->service->name);
-    }
     bool is_virtual = x->match.is_static && describe_virtuals(x, full_name);
-    if (x->match.n_at_address == 0 && !is_virtual) {
+    if (!is_virtual) {
         describe_name(x);
         describe_virtuals(x, NULL);
     }
@@ -648,11 +643,6 @@ static void look_up(struct explanation *x, const char *text, struct dns_name *na
 /* Removes from the match all that depends on services that the client may not read. */
 static void hide_unreadable(const struct access_client *c, struct publish_lookup *match)
 {
-    size_t n_readable = 0;
-    for (size_t i = 0; i < match->n_at_address; i++)
-        if (access_allows(c, RIGHT_READ, match->at_address[i]->service->name))
-            match->at_address[n_readable++] = match->at_address[i];
-    match->n_at_address = n_readable;
     if (match->service != NULL && !access_allows(c, RIGHT_READ, match->service->name))
         publish_lookup_drop_service(match);
 }
@@ -674,6 +664,20 @@ static const char *source_of(const struct instance *i)
     return cstr_or_empty(attribute_text(i->spec, ATTRIBUTE_SOURCE));
 }
 
+struct collision_search {
+    const struct access_client *client;
+    const struct instance_spec *spec;
+};
+
+/* Returns true if the member is a container that the client may read, on another host than the search's. */
+static bool is_container_elsewhere(const void *arg, const struct member *m)
+{
+    const struct collision_search *s = arg;
+    if (!spec_is_container(m->spec) || strcmp(spec_agent_suffix(m->spec), spec_agent_suffix(s->spec)) == 0)
+        return false;
+    return access_allows(s->client, RIGHT_READ, m->instance->service->name);
+}
+
 /* Warns if the instance is a container, and one on another host has the same IPv4 address. Returns whether it has. */
 static bool warn_of_collision(struct explanation *x, const struct instance *i)
 {
@@ -681,28 +685,18 @@ static bool warn_of_collision(struct explanation *x, const struct instance *i)
         return false;
 
     const uint8_t *v4 = i->spec->v4;
-    char reverse[REVERSE_TEXT_MAX];
-    reverse_format(v4, sizeof(i->spec->v4), reverse);
-    struct dns_name name;
-    struct publish_lookup found;
-    if (dns_name_parse(reverse, &name, NULL) != 0)
+    const struct collision_search search = {.client = x->context->client, .spec = i->spec};
+    const struct member *found =
+        publish_find_at_address(x->context->publisher, v4, sizeof(i->spec->v4), is_container_elsewhere, &search);
+    if (found == NULL)
         return false;
-    publish_lookup(x->context->publisher, &name, &found);
-    hide_unreadable(x->context->client, &found);
 
-    for (size_t k = 0; k < found.n_at_address; k++) {
-        const struct instance *other = found.at_address[k];
-        bool is_on_same_host = strcmp(spec_agent_suffix(other->spec), spec_agent_suffix(i->spec)) == 0;
-        if (is_on_same_host || !spec_is_container(other->spec))
-            continue;
-        add_sentence(x,
-                     "%s (%s) and %s (%s) both have the address %u.%u.%u.%u, so clients may reach the wrong one. "
-                     "Publish their ports.",
-                     i->service->name, source_of(i), other->service->name, source_of(other), v4[0], v4[1], v4[2],
-                     v4[3]);
-        return true;
-    }
-    return false;
+    const struct instance *other = found->instance;
+    add_sentence(x,
+                 "%s (%s) and %s (%s) both have the address %u.%u.%u.%u, so clients may reach the wrong one. "
+                 "Publish their ports.",
+                 i->service->name, source_of(i), other->service->name, source_of(other), v4[0], v4[1], v4[2], v4[3]);
+    return true;
 }
 
 /* Writes the member "warnings": one if the name has address records of instances whose ports differ, and one for the
@@ -738,7 +732,7 @@ static void write_warnings(struct explanation *x, const struct dns_name *name)
 /* Returns true if the name is in the client's scope or belongs to the zone data. Needs hide_unreadable first. */
 static bool may_explain(const struct explanation *x)
 {
-    if (x->service != NULL || x->match.n_at_address > 0)
+    if (x->service != NULL)
         return true;
     if (x->match.is_static || x->match.has_supplement || x->match.is_service_static)
         return true;

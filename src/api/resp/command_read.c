@@ -6,7 +6,6 @@
 #include "api/resp/command_private.h"
 #include "api/resp/listing.h"
 #include "api/resp/resp_backend.h"
-#include "dns/reverse.h"
 #include "nameserver/publish/resolve.h"
 
 /* ── PICK ── */
@@ -245,7 +244,6 @@ enum command_outcome command_zone(struct command_call *call)
     writer_open_map(w, NULL);
     writer_text(w, "records", buf_cstr(&records));
     writer_number(w, "cursor", next != 0 ? (version << 32 | next) : 0);
-    writer_text(w, "ptr_domain", reverse_is_arpa(apex.wire, apex.len) ? publish_ptr_domain(p) : NULL);
     writer_close_map(w);
     buf_fini(&records);
     return COMMAND_REPLIED;

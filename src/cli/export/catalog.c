@@ -237,7 +237,6 @@ int catalog_parse(const struct reply *map, bool resolves_hosts, unsigned ordinal
 
     out->state = state_of(reply_field_text(map, "state", ""));
     out->ordinal = ordinal;
-    out->has_host = reply_field(map, "resolved") != NULL;
     out->is_stopping = reply_field_is_true(map, "stopping");
     out->is_served = reply_field_is_true(map, "served");
     int64_t srv_weight = reply_field_number(map, "srv_weight", 0);

@@ -13,10 +13,13 @@
  *
  * rollcalld treats '_' as '-' in these names, so the zone has both spellings. The precedence is all, peers, ID, tag.
  * A static address, CNAME, NS or DNAME record hides them all, and any other replaces its own type. A reverse zone has
- * the PTR records of the instances instead.
+ * none of these names.
  *
  * Instances are grouped by tag or named port. The groups are formed by sorting, so the output does not depend on the
  * order in which the server lists them. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -26,7 +29,6 @@
 #include "base/xalloc.h"
 #include "cli/export/format.h"
 #include "dns/name.h"
-#include "dns/reverse.h"
 #include "dns/srv_weights.h"
 
 #define DEFAULT_NS    "localhost" /* a placeholder that needs no glue record */
@@ -357,32 +359,12 @@ static void write_named(struct format_run *f, const struct catalog_service *s, c
     free(members);
 }
 
-/* Writes the PTR record of an address of 4 or 16 bytes, if its name is in the zone. */
-static void write_ptr(struct format_run *f, const char *target, const uint8_t *address, size_t len)
-{
-    char name[REVERSE_TEXT_MAX], domain[FORMAT_TEXT_MAX];
-    reverse_format(address, len, name);
-    format_lower(f->options->domain, domain);
-    int owner_len = (int)strlen(name) - (int)strlen(domain) - 1;
-    if (owner_len > 0 && name[owner_len] == '.' && strcmp(name + owner_len + 1, domain) == 0)
-        buf_printf(f->out, "%.*s\tIN\tPTR\t%s.%s\n", owner_len, name, target, f->statics.ptr_domain);
-}
-
-/* Writes the records of ID.SERVICE, or in a reverse zone those that point there, and counts the instance. */
+/* Writes the records of ID.SERVICE. */
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct catalog_instance *i)
 {
     char owner[OWNER_MAX], id[INSTANCE_ID_MAX + 1];
     const struct zone_member m = member_of(i, CATALOG_ALL_RECORDS);
     snprintf(owner, sizeof(owner), "%s%s.%s", id_prefix_of(i), label_fold(i->spec->id, id), s->folded);
-    f->n_instances++;
-
-    if (f->statics.ptr_domain != NULL) {
-        if (i->spec->has_v4 && !i->has_host)
-            write_ptr(f, owner, i->spec->v4, sizeof(i->spec->v4));
-        if (i->spec->has_v6 && !i->has_host)
-            write_ptr(f, owner, i->spec->more->v6, sizeof(i->spec->more->v6));
-        return;
-    }
 
     write_a_aaaa_srv(f, owner, (struct zone_group){s, &m, 1});
     if (i->ordinal == 0)
@@ -414,19 +396,26 @@ static void drop_hidden(struct format_run *f, size_t start)
     }
 }
 
+static bool is_reverse_zone(const char *domain)
+{
+    return fnmatch("*in-addr.arpa", domain, FNM_CASEFOLD) == 0 || fnmatch("*ip6.arpa", domain, FNM_CASEFOLD) == 0;
+}
+
 /* Writes all records of a service: its own names (in both spellings if it contains '_'), those of its tags and named
  * ports, and those of its instances. */
 static void service(struct format_run *f, const struct catalog_service *s)
 {
+    f->n_instances += s->n;
+    if (is_reverse_zone(f->options->domain))
+        return;
+
     char lower[FORMAT_TEXT_MAX];
     size_t start = f->out->len;
-    if (f->statics.ptr_domain == NULL) {
-        write_named(f, s, s->folded);
-        if (strcmp(format_lower(s->name, lower), s->folded) != 0)
-            write_named(f, s, lower);
-        for (size_t k = 0; k < ARRAY_LEN(group_kinds); k++)
-            write_groups(f, s, &group_kinds[k]);
-    }
+    write_named(f, s, s->folded);
+    if (strcmp(format_lower(s->name, lower), s->folded) != 0)
+        write_named(f, s, lower);
+    for (size_t k = 0; k < ARRAY_LEN(group_kinds); k++)
+        write_groups(f, s, &group_kinds[k]);
     for (size_t i = 0; i < s->n; i++)
         write_instance(f, s, &s->instances[i]);
     drop_hidden(f, start);

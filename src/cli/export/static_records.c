@@ -79,9 +79,6 @@ static int read_page(struct client *c, const char *domain, int64_t *cursor, stru
         rc = err_set(e, ERR_NOTFOUND, "%s", r.text);
 
     *cursor = reply_field_number(&r, "cursor", 0);
-    const char *ptr_domain = reply_field_text(&r, "ptr_domain", NULL);
-    if (ptr_domain != NULL && out->ptr_domain == NULL)
-        out->ptr_domain = xstrdup(ptr_domain);
     for (const char *line = reply_field_text(&r, "records", ""); *line != '\0'; line += strspn(line, "\n")) {
         size_t len = strcspn(line, "\n");
         add_line(out, domain, line, len);
@@ -109,7 +106,6 @@ void static_records_fini(struct static_records *r)
     for (size_t i = 0; i < r->n_keys; i++)
         free(r->keys[i]);
     free(r->keys);
-    free(r->ptr_domain);
     buf_fini(&r->text);
     buf_fini(&r->apex_ns);
 }

@@ -8,7 +8,6 @@
 struct static_records { /* initially zero */
     struct buf text;    /* lines of a zone file, without the NS records of the apex */
     struct buf apex_ns; /* those */
-    char *ptr_domain;   /* in a reverse zone, the absolute domain that its PTR records point to; otherwise NULL */
     /* Sorted, with relative names: "NAME" for one that hides a registered name, ".NAME" if it also hides those below
      * it, and "NAME\tTYPE" and "NAME\t" for each record. */
     char **keys;

@@ -305,27 +305,23 @@ static size_t answer_missing(struct response *resp, struct selection *sel, struc
 {
     const struct parsed_query *q = resp->q;
     const struct snapshot_domain *d = response_domain(resp);
-    if (d != NULL) {
-        bool is_empty_non_terminal = sel->node != NULL;
-        if (d->has_cuts || d->has_wildcards || is_empty_non_terminal) {
-            answer_search(resp, d);
-            return finish_local(resp, item);
-        }
-    }
-
-    /* The remaining cases are shortcuts for the commonest outcomes of that search, and reverse names out of zone. */
-    if (d != NULL || reverse_is_arpa(q->exact, q->name_len)) {
-        sel->node = match_member(resp, d, 0, &sel->member);
-        if (sel->node != NULL) {
-            source_select(resp, sel);
-            answer_node(resp, sel);
-            return finish_local(resp, item);
-        }
-    }
-
     if (d == NULL) {
         resp->flags = 0;
         return answer_out_of_zone(resp, item);
+    }
+
+    bool is_empty_non_terminal = sel->node != NULL;
+    if (d->has_cuts || d->has_wildcards || is_empty_non_terminal) {
+        answer_search(resp, d);
+        return finish_local(resp, item);
+    }
+
+    /* The remaining cases are shortcuts for the commonest outcomes of that search. */
+    sel->node = match_instance(resp, d, 0, &sel->member);
+    if (sel->node != NULL) {
+        source_select(resp, sel);
+        answer_node(resp, sel);
+        return finish_local(resp, item);
     }
 
     const struct answer_db *db = resp->reader->db;

@@ -12,7 +12,6 @@
 #include "base/hash.h"
 
 const struct answer_node instance_node = {.tmpl = &template_registered, .n_loose = 1};
-const struct answer_node pointer_node = {.tmpl = &template_registered};
 
 /* Returns the table node of a name, which is given in both folded forms (dns/name.h), or NULL. */
 static const struct answer_node *find(const struct response *resp, const uint8_t *loose, const uint8_t *exact,
@@ -49,26 +48,16 @@ static bool has_instance_form(const uint8_t *name, size_t len, const struct snap
     return len == third_at + d->apex.len;
 }
 
-const struct answer_node *match_member(const struct response *resp, const struct snapshot_domain *d, size_t at,
-                                       const struct member **member)
+const struct answer_node *match_instance(const struct response *resp, const struct snapshot_domain *d, size_t at,
+                                         const struct member **member)
 {
     const struct parsed_query *q = resp->q;
-    const struct answer_db *db = resp->reader->db;
-    size_t len = q->name_len - at;
-    if (d != NULL && has_instance_form(q->exact + at, len, d)) {
-        *member = lookup_instance(db, q->loose + at);
-        if (*member != NULL && is_shadowed(resp, at))
-            return NULL;
-        if (*member != NULL)
-            return &instance_node;
-    }
-    if (d != NULL && !d->is_reverse)
+    if (!has_instance_form(q->exact + at, q->name_len - at, d))
         return NULL;
-    const struct member *first;
-    size_t n_found = lookup_address(db, q->exact + at, len, &first, 1);
-    if (n_found == 0 || lookup_target_domain(resp->snapshot) == NULL)
+    *member = lookup_instance(resp->reader->db, q->loose + at);
+    if (*member == NULL || is_shadowed(resp, at))
         return NULL;
-    return &pointer_node;
+    return &instance_node;
 }
 
 /* Returns true if the node is a static name, not a registered one, and has an RRset of this type. */
@@ -153,7 +142,7 @@ static bool is_known_service(const struct response *resp, size_t apex_at, const 
 static void match_wildcard(const struct response *resp, const struct snapshot_domain *d, struct name_match *m)
 {
     if (m->at != 0) {
-        const struct answer_node *encloser = match_member(resp, d, m->at, &m->member);
+        const struct answer_node *encloser = match_instance(resp, d, m->at, &m->member);
         if (encloser != NULL) /* The name exists outside the table, and has no wildcard below it. */
             return;
     }
@@ -206,7 +195,7 @@ static struct name_match match_once(const struct response *resp, const struct sn
         return m;
 
     if (m.node == NULL || node_template(m.node) == NULL) { /* An instance name may also be an empty non-terminal. */
-        const struct answer_node *node = match_member(resp, d, 0, &m.member);
+        const struct answer_node *node = match_instance(resp, d, 0, &m.member);
         if (node != NULL)
             m.node = node;
         else if (is_withheld(resp, d))
@@ -244,7 +233,7 @@ const struct answer_node *match_supplement(const struct response *resp, const st
     const struct parsed_query *q = resp->q;
     const struct table *supplements = &resp->snapshot->supplements;
     const struct answer_node *found;
-    if (node_is_static(node) && node != &pointer_node) { /* It may be a wildcard. */
+    if (node_is_static(node)) { /* It may be a wildcard. */
         found = table_find(supplements, node->hash, node->name, node->name, node->len);
     } else {
         uint64_t hash = hash_bytes(q->loose, q->name_len, resp->reader->db->key);

@@ -7,7 +7,7 @@
 
 enum match_kind {
     MATCH_MISSING,  /* The name does not exist, and `node` is NULL. */
-    MATCH_NODE,     /* `node` is the name, the wildcard that covers it, instance_node or pointer_node. */
+    MATCH_NODE,     /* `node` is the name, the wildcard that covers it, or instance_node. */
     MATCH_CUT,      /* `node` is a delegation at or above the name. */
     MATCH_DNAME,    /* `node` has a DNAME and is above the name. */
     MATCH_WITHHELD, /* The name has no records, and belongs to a withheld service. */
@@ -29,11 +29,10 @@ struct name_match match_published(const struct answer_db *db, const struct snaps
                                   const struct dns_name *name);
 /* Returns the node of the name in resp->q without its first `at` bytes, even if a cut or DNAME occludes it, or NULL. */
 const struct answer_node *match_suffix(const struct response *resp, size_t at);
-/* Returns instance_node if the name in resp->q without its first `at` bytes is the ID.SERVICE name of an instance,
- * pointer_node if it is the reverse name of an instance's address, or else NULL. `d` is the name's domain, or NULL if
- * it is out of zone. Sets `*member` for an instance name. */
-const struct answer_node *match_member(const struct response *resp, const struct snapshot_domain *d, size_t at,
-                                       const struct member **member);
+/* Returns instance_node and sets `*member` if the name in resp->q without its first `at` bytes is the ID.SERVICE name
+ * of an instance in the domain `d`. Otherwise returns NULL. */
+const struct answer_node *match_instance(const struct response *resp, const struct snapshot_domain *d, size_t at,
+                                         const struct member **member);
 /* Returns the supplement that answers the query in resp->q in place of `node`, which has matched its name. Returns NULL
  * if the name has no supplement with the queried type. Needs only the `reader`, `snapshot` and `q` members. */
 const struct answer_node *match_supplement(const struct response *resp, const struct answer_node *node);

@@ -369,7 +369,6 @@ void answer_node(struct response *resp, const struct selection *sel)
     bool has_cname_to_follow = put_node(resp, sel, DNS_HEADER_LEN);
     if (has_cname_to_follow)
         answer_chain(resp, link);
-    else if (resp->q->type == DNS_PTR && response_domain(resp) == NULL)
-        response_forward_partial(
-            resp); /* The upstream comes first: registering an instance must not rename its host. */
+    else if (resp->q->type == DNS_PTR && response_domain(resp) == NULL) /* An agent must not rename its host. */
+        response_forward_partial(resp);
 }

@@ -1,6 +1,6 @@
 /* Decides which members a registered name has in its records. A service, tag or named port has its served members, or
- * those that on_empty adds if none is served. A peers name has all members. An instance name has its instance, and a
- * PTR name the instances at its address, whatever their state.
+ * those that on_empty adds if none is served. A peers name has all members. An instance name has its instance,
+ * whatever its state.
  *
  *     region.h   which region's members the client receives, and under which addresses
  *     policy.h   how priorities, weights and max_answers apply to addresses
@@ -11,7 +11,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "nameserver/answer/db/lookup.h"
 #include "nameserver/answer/rrset.h"
 #include "base/minmax.h"
 
@@ -230,21 +229,6 @@ static void fill_instance(struct rrset_builder *b, const struct member *instance
     extent->n_members = 1;
 }
 
-/* Fills the template source for the reverse name in resp->q, with one PTR record per instance at that address, up to
- * REVERSE_MAX. Other types get no records (NODATA). */
-static void fill_pointer(const struct response *resp, struct template_source *s, uint16_t type,
-                         struct records_extent *extent)
-{
-    s->has_records = true;
-    if (type != DNS_PTR)
-        return;
-    const struct member *found[REVERSE_MAX];
-    size_t n = lookup_address(resp->reader->db, resp->q->exact, resp->q->name_len, found, REVERSE_MAX);
-    const struct member_sample sample = {.members = found, .n = n};
-    rrset_add_pointers(resp, s, lookup_target_domain(resp->snapshot), &sample);
-    extent->n_members = n;
-}
-
 /* Returns the local domain of a registered name's node. Domains may be nested, so a node's domain is the one with its
  * suffix, not the first that contains the name. */
 static const struct snapshot_domain *domain_of(const struct response *resp, const struct answer_node *node)
@@ -264,10 +248,6 @@ void records_fill(const struct response *resp, const struct selection *sel, uint
 {
     struct template_source *source = &resp->reader->scratch.source;
     template_source_reset(source);
-    if (sel->node == &pointer_node) {
-        fill_pointer(resp, source, type, extent);
-        return;
-    }
 
     if (node_has_role(sel->node, NODE_SRV_ONLY) && type != DNS_SRV)
         type = NO_TYPE;

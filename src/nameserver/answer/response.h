@@ -99,7 +99,7 @@ struct selection {
     const struct answer_node *node;       /* NULL if the name does not exist. See also instance_node. */
     const struct response_template *tmpl; /* NULL for an empty non-terminal. */
     const struct template_set *set;       /* The selected RRset, or NULL if none matches the query type. */
-    const struct member_name *name;       /* For a registered name other than a PTR name, its members or service. */
+    const struct member_name *name;       /* For a registered name, its members or service. */
     const struct member *member;          /* For an instance name, the instance. */
     uint64_t hash, key;                   /* For a registered name, its hash and its key in the worker's cache. */
     /* The rotation counter and cached template, or NULL if there are none yet. With the tag 0, balanced RRsets start at
@@ -123,8 +123,8 @@ static inline const struct member *selection_instance(const struct selection *se
     return list->namesake;
 }
 
-/* The nodes that stand for all instance names and all PTR names, which are not in the name table. */
-extern const struct answer_node instance_node, pointer_node;
+/* The node that stands for all instance names, which are not in the name table. */
+extern const struct answer_node instance_node;
 
 #define TEMPLATE_LINES 3 /* Cache lines that cover the header, RRsets and groups of most templates. */
 

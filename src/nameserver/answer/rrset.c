@@ -10,7 +10,6 @@
 
 #define SRV_WEIGHT_AT    2
 #define SRV_PORT_AT      4
-#define PTR_BYTES_MAX    400 /* Limit on PTR record bytes, so that any response with OPT fits in DNS_UDP_MIN. */
 #define DEDUPE_SLOTS_MIN 16
 /* The members that have host names share this many addresses per RRset, but each may have HOST_ADDRESSES_MAX. It bounds
  * the work for many aliases of large services. */
@@ -177,7 +176,7 @@ static void add_addresses(struct rrset_builder *b, struct template_set_source *s
     set->may_omit = b->policy.may_omit;
 }
 
-/* ── SRV and PTR ── */
+/* ── SRV ── */
 
 /* Writes a label with its length octet. Returns the position after it. */
 static inline uint8_t *put_label(uint8_t *at, const char *text, size_t len)
@@ -274,26 +273,6 @@ static void add_srv(const struct rrset_builder *b, struct template_set_source *s
     for (size_t i = 0; i < s->n_rrs; i++) {
         const struct template_rr *rr = &s->rrs[i];
         wire_put16(s->bytes.data + rr->rdata + SRV_WEIGHT_AT, srv_weights_scale(&all, (uint16_t)rr->weight));
-    }
-}
-
-void rrset_add_pointers(const struct response *resp, struct template_source *s, const struct snapshot_domain *domain,
-                        const struct member_sample *sample)
-{
-    struct template_set_source *set = template_source_begin_set(s, DNS_PTR, UINT32_MAX);
-    for (size_t i = 0; i < sample->n; i++) {
-        const struct member *m = sample->members[i];
-        const struct member_list *list = name_list(m->service);
-        struct template_rr *rr = template_source_begin_rr(s);
-        put_target(&s->bytes, m, m->target != NULL ? m->spec->id : NULL, list->upper_case, &domain->apex);
-        template_source_end_rr(s, rr);
-        if (s->bytes.len + set->n * RR_FIXED > PTR_BYTES_MAX) {
-            set->n--;
-            return;
-        }
-        uint32_t ttl_s = response_ttl_s(resp, list);
-        set->ttl_s = MIN(set->ttl_s, ttl_s);
-        template_source_limit_expiry(s, member_expiry_ms(m));
     }
 }
 

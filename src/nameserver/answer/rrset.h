@@ -23,8 +23,5 @@ struct rrset_builder {
 
 /* Adds the A, AAAA or SRV RRset of the members, or the TXT RRset of the first one, and returns it. It may be empty. */
 struct template_set_source *rrset_add(struct rrset_builder *b, const struct member_sample *sample);
-/* Adds the PTR RRset of the members, with their names in `domain`, or as many of them as fit in any response. */
-void rrset_add_pointers(const struct response *resp, struct template_source *s, const struct snapshot_domain *domain,
-                        const struct member_sample *sample);
 
 #endif

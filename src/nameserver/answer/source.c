@@ -93,28 +93,27 @@ void source_refresh(struct response *resp, struct selection *sel, uint16_t type,
     sel->tmpl = &c->tmpl;
 }
 
-/* Resets the selection for an instance name or a PTR name, with the placeholder template_registered. Their nodes stand
- * for many names, so the hash is that of the query name. */
-static void use_instance_or_ptr_name(const struct response *resp, struct selection *sel)
+/* Resets the selection for an instance name, with the placeholder template_registered. Its node stands for many names,
+ * so the hash is that of the query name. */
+static void use_instance_name(const struct response *resp, struct selection *sel)
 {
     const struct member *instance = sel->member;
     /* The exact form keeps domains apart that differ only in '_' and '-'. */
     uint64_t hash = hash_padded(resp->q->exact, resp->q->name_len, resp->reader->db->key);
-    *sel = (struct selection){.node = sel->node, .tmpl = &template_registered, .hash = hash};
-    if (sel->node == &instance_node) {
-        sel->member = instance;
-        sel->name = instance->service;
-    }
+    *sel = (struct selection){.node = &instance_node,
+                              .tmpl = &template_registered,
+                              .name = instance->service,
+                              .member = instance,
+                              .hash = hash};
 }
 
 void source_set_template_and_regions(struct response *resp, struct selection *sel)
 {
-    if (sel->node == &instance_node || sel->node == &pointer_node)
-        use_instance_or_ptr_name(resp, sel);
+    if (sel->node == &instance_node)
+        use_instance_name(resp, sel);
     else
         source_use_node(resp->reader, sel, resp->q->type);
-    bool has_members = sel->tmpl == &template_registered && sel->name != NULL;
-    if (has_members && resp->snapshot->regions != NULL)
+    if (sel->tmpl == &template_registered && resp->snapshot->regions != NULL)
         region_select(resp, sel);
 }
 

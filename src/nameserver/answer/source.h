@@ -51,19 +51,17 @@ static inline bool source_find_entry(const struct answer_reader *r, struct selec
 }
 
 /* Returns the version of the published data from which the selection's template is to be built. */
-static inline uint64_t source_version(const struct response *resp, const struct selection *sel)
+static inline uint64_t source_version(const struct selection *sel)
 {
     if (sel->target_region != 0) /* The list was read when the region was chosen. */
         return sel->version;
-    if (sel->name == NULL) /* A PTR name may have instances of any service. */
-        return answer_db_version(resp->reader->db);
     return atomic_load_explicit(&sel->name->version, memory_order_acquire);
 }
 
 /* Returns the value that a cached template must have in `stamp` to be valid for the selection. */
 static inline uint64_t source_stamp(const struct response *resp, const struct selection *sel)
 {
-    uint64_t of_data = source_version(resp, sel) * HASH_C2 + resp->snapshot->stamp;
+    uint64_t of_data = source_version(sel) * HASH_C2 + resp->snapshot->stamp;
     /* A member is found before the version is read, so a newer version does not imply that the member is current. */
     return of_data + sel->key + (uintptr_t)sel->node + (uintptr_t)sel->member;
 }
@@ -95,7 +93,7 @@ static inline void source_load(struct response *resp, struct selection *sel, uin
 
 /* Sets sel->tmpl for sel->node: a static name's own template, or the placeholder template_registered for a registered
  * name, whose records source_load supplies later. If regions are configured, also chooses the client's region and the
- * region that serves it, except for a PTR name. instance_node requires sel->member. */
+ * region that serves it. instance_node requires sel->member. */
 void source_set_template_and_regions(struct response *resp, struct selection *sel);
 /* Finds or builds the template of sel->node, and selects its RRset of the queried type as response_select does. */
 void source_select(struct response *resp, struct selection *sel);

@@ -15,8 +15,8 @@ libforward_a_SOURCES = \
 	src/nameserver/forward/forward.c \
 	src/nameserver/forward/forward.h \
 	src/nameserver/forward/inflight.h \
-	src/nameserver/forward/instance_ptr.c \
-	src/nameserver/forward/instance_ptr.h \
+	src/nameserver/forward/host_ptr.c \
+	src/nameserver/forward/host_ptr.h \
 	src/nameserver/forward/loop.c \
 	src/nameserver/forward/loop.h \
 	src/nameserver/forward/metrics.c \

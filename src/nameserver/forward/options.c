@@ -254,7 +254,7 @@ static const struct option options[] = {
     {"forward", "live", &option_yesno, AT(is_live), .value = "no",
      .help = "Whether every query for a [forward DOMAIN] section is forwarded, so that the upstreams decide each "
              "response. While none responds, the latest response is served with a TTL of 1s, for a day or for "
-             "serve_stale. The first such section also names the instances at private addresses that the default "
+             "serve_stale. The first such section also names the hosts at private addresses that the default "
              "upstreams do not name. If those come from a file, and the host has no name server, the upstreams of "
              "these sections replace them. The command rollcall resolver uses this "
              "option for the servers' domains. Not allowed in the unnamed [forward] section."},

@@ -18,7 +18,7 @@
 #include "nameserver/forward/chain.h"
 #include "nameserver/forward/delegation.h"
 #include "nameserver/forward/inflight.h"
-#include "nameserver/forward/instance_ptr.h"
+#include "nameserver/forward/host_ptr.h"
 #include "nameserver/forward/loop.h"
 #include "nameserver/forward/share.h"
 #include "nameserver/forward/upstream.h"

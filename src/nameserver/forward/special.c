@@ -3,7 +3,7 @@
 #include "base/array.h"
 
 #define LOOPBACK_TTL_S 10800 /* This TTL and the SOA timers are from RFC 6303 section 3. */
-#define EMPTY_TTL_S    5     /* Short, because an instance or an upstream that has the name may appear at any time. */
+#define EMPTY_TTL_S    5     /* Short, because a host or an upstream that has the name may appear at any time. */
 
 /* Labels in the reverse name of a whole address. */
 #define V4_REVERSE_LABELS 6
@@ -143,7 +143,7 @@ static bool name_exists(const struct forward_query *q, const struct forward_spec
         return true;
     case SPECIAL_PARENT:
         return is_apex;
-    case SPECIAL_EMPTY: /* NXDOMAIN for a partial address would hide the instance addresses below it (RFC 8020). */
+    case SPECIAL_EMPTY: /* NXDOMAIN for a partial address would hide the addresses of hosts below it (RFC 8020). */
         return is_apex || is_partial_address(q, zone);
     default:
         return false;

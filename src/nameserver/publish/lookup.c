@@ -1,10 +1,12 @@
-/* Maps a DNS name back to the service and the instances behind it, for diagnostics and reloads. */
+/* Maps a DNS name or an IP address back to the service and the instances behind it. */
 #include "nameserver/publish/private.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #include "base/text/ascii.h"
+
+#define AT_ADDRESS_MAX 1000 /* Instances at one address that a search considers. */
 
 /* Converts the labels below the domain to dotted text, with '-' for any '_' that does not start a label. Returns false
  * if the name cannot belong to a service. */
@@ -202,15 +204,6 @@ bool pub_service_label_of(const struct snapshot_domain *d, const struct dns_name
     return true;
 }
 
-/* Sets out->at_address to the instances at the address of a reverse name. Any other name has none. */
-static void lookup_reverse(const struct publisher *p, const struct dns_name *name, struct publish_lookup *out)
-{
-    const struct member *found[REVERSE_MAX];
-    out->n_at_address = lookup_address(p->db, name->wire, name->len, found, REVERSE_MAX);
-    for (size_t i = 0; i < out->n_at_address; i++)
-        out->at_address[i] = found[i]->instance;
-}
-
 bool pub_is_in_own_subdomain(const struct publisher *p, const struct dns_name *name)
 {
     return p->own_subdomain.len > 0 && dns_name_is_under(name, &p->own_subdomain);
@@ -250,17 +243,14 @@ void publish_lookup(struct publisher *p, const struct dns_name *name, struct pub
     if (snap == NULL)
         return;
 
-    bool is_static = snapshot_has_static(p->db, snap, name, false);
+    out->is_static = snapshot_has_static(p->db, snap, name, false);
     const struct answer_node *node = snapshot_get(p->db, snap, name, 0);
     out->is_host = node != NULL && node->is_published && node->is_host;
-    if (!is_static || out->is_host)
-        lookup_reverse(p, name, out);
     const struct snapshot_domain *d = snapshot_domain_of(snap, name->wire, name->len);
-    if (out->n_at_address > 0 || d == NULL)
+    if (d == NULL)
         return;
 
     out->is_local = true;
-    out->is_static = is_static;
     const struct response_template *supplement = snapshot_get_supplement(p->db, snap, name);
     out->has_supplement = supplement != NULL;
     out->has_static_srv = supplement != NULL && template_find(supplement, DNS_SRV) != NULL;
@@ -275,7 +265,7 @@ void publish_lookup(struct publisher *p, const struct dns_name *name, struct pub
     bool is_srv_name = text[0] == '_';
     out->is_all = ascii_has_prefix(text, LABEL_ALL ".");
     lookup_service(p, split_text(text), out);
-    if (is_static || is_srv_name || out->is_all)
+    if (out->is_static || is_srv_name || out->is_all)
         return;
     if (!out->is_peers && !out->is_id && out->at.list != NULL)
         out->is_balanced = is_balanced(out->service, out->at.list);
@@ -330,4 +320,41 @@ const struct dns_name *publish_domain_at(const struct publisher *p, size_t i)
     if (snap == NULL || i >= snap->n_domains)
         return NULL;
     return &snap->domains[i].apex;
+}
+
+/* ── the instances at an address ── */
+
+struct address_search {
+    const uint8_t *address;
+    size_t len;
+    bool (*is_wanted)(const void *arg, const struct member *m);
+    const void *arg;
+    size_t n_scanned;
+    const struct member *found;
+};
+
+static bool has_address(const struct instance_spec *d, const uint8_t *address, size_t len)
+{
+    if (len == sizeof(d->v4))
+        return d->has_v4 && memcmp(address, d->v4, sizeof(d->v4)) == 0;
+    return d->has_v6 && memcmp(address, d->more->v6, sizeof(d->more->v6)) == 0;
+}
+
+/* Called for each member with the hash of the address. Returns false to end the search. */
+static bool on_address(void *arg, const struct member *m)
+{
+    struct address_search *s = arg;
+    if (has_address(m->spec, s->address, s->len) && s->is_wanted(s->arg, m))
+        s->found = m;
+    s->n_scanned++;
+    return s->found == NULL && s->n_scanned < AT_ADDRESS_MAX;
+}
+
+const struct member *publish_find_at_address(const struct publisher *p, const uint8_t *address, size_t len,
+                                             bool (*is_wanted)(const void *arg, const struct member *m),
+                                             const void *arg)
+{
+    struct address_search s = {.address = address, .len = len, .is_wanted = is_wanted, .arg = arg};
+    member_index_each(&p->db->members, member_index_hash(address, len, p->db->key), on_address, &s);
+    return s.found;
 }

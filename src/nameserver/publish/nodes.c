@@ -19,6 +19,15 @@ static bool is_node_domain(const struct dns_name *apex)
     return apex->len > 5 && memcmp(apex->wire, "\4node", 5) == 0;
 }
 
+/* Returns the first domain that is not a reverse zone, or NULL if there is none. */
+static const struct snapshot_domain *main_domain(const struct snapshot *snap)
+{
+    for (size_t d = 0; d < snap->n_domains; d++)
+        if (!snap->domains[d].is_reverse)
+            return &snap->domains[d];
+    return NULL;
+}
+
 bool pub_node_name(const char *node, const struct dns_name *apex, struct dns_name *out)
 {
     char text[NODE_NAME_MAX + sizeof(".node")];
@@ -102,7 +111,7 @@ static bool yields_to_service(const struct publisher *p, const struct snapshot *
                               const struct host_claim *c)
 {
     if (is_node_domain(&d->apex)) /* Such a domain is for hosts, unless it is the site's main one. */
-        return d == lookup_target_domain(snap) && strstr(d->text, ".consul.") == NULL;
+        return d == main_domain(snap) && strstr(d->text, ".consul.") == NULL;
     struct dns_name name;
     const char *host = c->parts[CLAIM_NAME].text;
     if (label_is_reserved(host) || !pub_node_name(host, &d->apex, &name))
@@ -161,7 +170,7 @@ static void build_name(struct publisher *p, struct snapshot *snap, const char *h
 static bool find_target(const struct publisher *p, const struct snapshot *snap, const char *address,
                         struct dns_name *out)
 {
-    const struct snapshot_domain *d = lookup_target_domain(snap);
+    const struct snapshot_domain *d = main_domain(snap);
     const struct host_claim *c = registry_named_host(p->registry, CLAIM_ADDRESS, address);
     if (d == NULL || c == NULL || !pub_node_name(c->parts[CLAIM_NAME].text, &d->apex, out))
         return false;

@@ -8,7 +8,7 @@
 #include <stdint.h>
 
 #include "nameserver/answer/db/db.h"
-#include "nameserver/answer/db/lookup.h"
+#include "nameserver/answer/db/snapshot.h"
 #include "nameserver/answer/db/regions.h"
 #include "nameserver/answer/db/spillover.h"
 #include "base/clock.h"
@@ -147,8 +147,6 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
 
 /* The service or instances that a DNS name refers to. Used to explain a response to the operator. */
 struct publish_lookup {
-    const struct instance *at_address[REVERSE_MAX]; /* Instances of a PTR name, which has no `service`. */
-    size_t n_at_address;
     const struct service *service;    /* NULL if the name belongs to no service; it may still be a static name. */
     const char *label;                /* The tag, instance id or port name that selects instances, or "". */
     bool is_id;                       /* The name is an exact or stated ID, which resolves whatever the health. */
@@ -174,6 +172,12 @@ const struct instance *publish_lookup_next(struct publish_lookup *lookup);
 /* Returns why the name does or does not have an instance that publish_lookup_next has returned. */
 enum served_reason publish_lookup_reason(const struct publisher *p, const struct publish_lookup *name,
                                          const struct instance *i);
+
+/* Returns a member at the IP address of 4 or 16 bytes for which `is_wanted` returns true, or NULL. To bound the work,
+ * it considers only about 1,000 of those at the address. */
+const struct member *publish_find_at_address(const struct publisher *p, const uint8_t *address, size_t len,
+                                             bool (*is_wanted)(const void *arg, const struct member *m),
+                                             const void *arg);
 
 /* What a name has of one instance. */
 struct publish_membership {
@@ -205,8 +209,6 @@ const struct dns_name *publish_domain_at(const struct publisher *p, size_t i);
  * ERR_NOTFOUND if the lower-case `apex` is not a local domain. */
 int publish_static_text(const struct publisher *p, const struct dns_name *apex, size_t *cursor,
                         struct buf *out) MUST_CHECK;
-/* Returns the domain that the PTR records of instances point to, or NULL. */
-const char *publish_ptr_domain(const struct publisher *p);
 
 extern const struct metric_table publish_metrics, region_metrics;
 /* Reports the publishing and region metrics. `mono_ms` is the current monotonic time. */

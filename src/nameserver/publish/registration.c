@@ -156,22 +156,24 @@ static const char *default_region(const struct publisher *p, const char *service
 
 /* ── the host of an instance ── */
 
-/* Returns true if an instance at the HOST_ADDRESS of `d` comes from another host or, if that is unknown, author. */
+/* Returns true if the member comes from another host than the spec `arg` or, if its host is unknown, another author. */
+static bool is_foreign(const void *arg, const struct member *m)
+{
+    const struct instance_spec *d = arg;
+    if (spec_has_keeper(m->spec))
+        return strcmp(spec_keeper_host(m->spec), spec_keeper_host(d)) != 0;
+    return !spec_same_author(m->spec, d);
+}
+
+/* Returns true if a foreign instance is at the HOST_ADDRESS of `d`. */
 static bool is_host_address_used(const struct publisher *p, const struct instance_spec *d)
 {
-    struct dns_name name;
-    const struct member *found[REVERSE_MAX];
-    if (!pub_reverse_name(attribute_text(d, ATTRIBUTE_HOST_ADDRESS), &name))
+    struct address a;
+    if (address_parse(attribute_text(d, ATTRIBUTE_HOST_ADDRESS), &a, NULL) != 0 || a.host != NULL)
         return false;
-    size_t n = lookup_address(p->db, name.wire, name.len, found, REVERSE_MAX);
-    for (size_t k = 0; k < n; k++) {
-        const struct instance_spec *other = found[k]->spec;
-        bool is_own = spec_has_keeper(other) ? strcmp(spec_keeper_host(other), spec_keeper_host(d)) == 0
-                                             : spec_same_author(other, d);
-        if (!is_own)
-            return true;
-    }
-    return false;
+    if (a.has_v4)
+        return publish_find_at_address(p, a.v4, sizeof(a.v4), is_foreign, d) != NULL;
+    return publish_find_at_address(p, a.v6, sizeof(a.v6), is_foreign, d) != NULL;
 }
 
 /* Sets in->host_rank, which is written to `text`, or withdraws the claim. Returns true if it has changed `in`. */

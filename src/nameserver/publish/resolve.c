@@ -314,7 +314,7 @@ static bool search_local(struct search *s, const struct snapshot_domain *d, cons
     const struct response_template *tmpl = node_template(m.node);
     if (m.kind == MATCH_DNAME)
         return search_target(s, name, m.at, tmpl, template_find(tmpl, DNS_DNAME));
-    if (tmpl == NULL || m.node == &pointer_node)
+    if (tmpl == NULL)
         return fail(s, NO_RECORDS);
     if (tmpl != &template_registered)
         return search_static(s, name, tmpl);

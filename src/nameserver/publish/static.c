@@ -327,7 +327,7 @@ static void publish_domain(struct builder *b)
     publish_below_apex(b);
 }
 
-/* Builds the SOA for PTR names as in RFC 6303 section 3, but with shorter timers: instances can appear at any time. */
+/* Builds the SOA for reverse names as in RFC 6303 section 3, but with shorter timers: hosts can appear at any time. */
 static void add_reverse_soa(struct snapshot *snap, const struct publish_options *o)
 {
     static const uint8_t apex[] = "\4arpa";

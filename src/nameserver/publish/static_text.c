@@ -99,9 +99,3 @@ int publish_static_text(const struct publisher *p, const struct dns_name *apex, 
     write_virtual_names(p, d, out);
     return 0;
 }
-
-const char *publish_ptr_domain(const struct publisher *p)
-{
-    const struct snapshot_domain *d = lookup_target_domain(publisher_snapshot(p));
-    return d != NULL ? d->text : NULL;
-}

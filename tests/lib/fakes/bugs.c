@@ -21,6 +21,7 @@
 #include "base/text/number.h"
 #include "base/xalloc.h"
 #include "nameserver/answer/db/snapshot.h"
+#include "nameserver/answer/db/lookup.h"
 #include "nameserver/publish/publish.h"
 
 __typeof__(member_index_add) __real_member_index_add, __wrap_member_index_add;

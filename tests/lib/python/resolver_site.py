@@ -20,7 +20,7 @@ from waiting import wait_until
 
 HOST, ROUTER, LAB_DNS, SERVER, OPEN_DNS = (f"{hosts.NETWORK}{n}" for n in range(1, 6))
 WEB, WEB_ADDRESS = "web.service.local", "10.99.0.80"  # The site has a PTR record for it,
-DB_ADDRESS = "10.99.0.81"  # but none for this instance.
+DB_ADDRESS = "10.99.0.81"  # but none for this one.
 ENABLE = f"rollcall resolver enable -s {SERVER}:5380"
 DISABLE = "rollcall resolver disable"
 RESOLV_CONF = "/etc/resolv.conf"

@@ -261,6 +261,11 @@ class Server:
             self._redis = self.redis()
         return self._redis.execute_command(*args)
 
+    def register_host(self, name, address):
+        """Names a host as its agent does. The instance, agent/NAME, has no port, so the server never probes it."""
+        self.call("REGISTER", "agent", address, 0, "ID", name, "HOLDER", name, "HOST_NAME", name,
+                  "HOST_ADDRESS", address)
+
     def redis_cli(self, *args, check=True, stdin=None):
         return self._program(["redis-cli", "-h", self.registry_host, "-p", str(self.registry_port)], args, check, stdin)
 

@@ -67,7 +67,8 @@ def test_advice_fixes_a_local_resolver(host, program, file):
         lines += 'server:\n  local-zone: "10.in-addr.arpa." nodefault\n'
     h.start_resolver(program, lines, " ".join(re.findall(r"validate-except { (.*?) };", lines)))
     assert_resolves(h)
-    assert h.output("getent", "hosts", SERVICE_ADDRESS).split() == [SERVICE_ADDRESS, f"10-77-0-99-80.{SERVICE}"]
+    h.server.register_host("app1", SERVICE_ADDRESS)
+    assert h.output("getent", "hosts", SERVICE_ADDRESS).split() == [SERVICE_ADDRESS, "app1.node.service.local"]
 
 
 @pytest.mark.parametrize("has_dhcp", [False, True], ids=["static", "dhcp"])

@@ -188,18 +188,19 @@ def test_name_servers_come_from_the_command_line_or_the_zone_file(server):
         assert {r.to_text() for r in parse_zone(export(s, "zone", *args)).get_rdataset(f"{DOMAIN}.", "NS")} == expected
 
 
-def test_reverse_zone_has_the_instances(server):
+def test_reverse_zone_has_only_hosts_and_static_records(server):
     reverse = {"10.0.0.1": "0.10.in-addr.arpa", "2001:db8::1": "8.b.d.0.1.0.0.2.ip6.arpa"}
     s = server(files={"zone": "2.0 PTR static.example.org.\n"},
                options={"dns.domain": ",".join([DOMAIN, *reverse.values()]), "dns.zone_file": ",{directory}/zone,"})
-    for one, address in ("a", "10.0.0.1,2001:db8::1"), ("all", "10.0.0.1"), ("b", "10.0.0.2"), ("c", "110.0.0.3"):
-        register(s, "web", one, address)
-    register(s, "alias", "a", f"a.web.{DOMAIN}")
+    for name, address in ("a", "10.0.0.1"), ("six", "2001:db8::1"), ("b", "10.0.0.2"), ("c", "110.0.0.3"):
+        s.register_host(name, address)
+    register(s, "web", "a", "10.0.0.4,2001:db8::4")
     for address, domain in *reverse.items(), ("10.0.0.2", reverse["10.0.0.1"]):
         name = dns.reversename.from_address(address)
         text = export(s, "zone", "--domain", domain)
         exported = dns.zone.from_text(text, origin=domain, relativize=False).get_rdataset(name, "PTR")
-        assert {r.to_text() for r in exported} == set(s.query_records(name.to_text(), "PTR")) and "c.web" not in text
+        assert {r.to_text() for r in exported} == set(s.query_records(name.to_text(), "PTR"))
+        assert "c.node" not in text and "web" not in text
 
 
 def test_export_without_static_records_warns(server):

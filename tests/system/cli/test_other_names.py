@@ -61,7 +61,8 @@ def own_server(site):
     site.write(f"{site.host.etc}/rollcalld.conf", f"[forward]\nupstreams = {OPEN_DNS}\n")
     site.host.run(f"""id rollcall || useradd --system --no-log-init rollcall
         systemctl add-wants default.target rollcalld; systemctl start rollcalld
-        rollcall register web {WEB_ADDRESS} 80 --ttl 0; rollcall register db {DB_ADDRESS} 5432 --ttl 0""")
+        rollcall register web {WEB_ADDRESS} 80 --ttl 0
+        redis-cli -p 5380 REGISTER db {DB_ADDRESS} 0 HOLDER db1 HOST_NAME db1 HOST_ADDRESS {DB_ADDRESS}""")
     return "rollcall resolver enable"
 
 
@@ -118,6 +119,8 @@ SEVERAL_SOURCES = [resolved_with_global_servers_and_a_link, resolved_with_two_li
 @pytest.mark.parametrize("kind", ONE_SOURCE + SEVERAL_SOURCES)
 def test_other_names_resolve_as_before(site, kind):
     enable = kind(site) or ENABLE
+    with site.lan[3]:
+        site.server.register_host("db1", DB_ADDRESS)
     before = outcomes(site)
     assert before["wiki"] == ({"10.99.0.1"}, {"10.99.0.1"}) and not before["bogus.example.com"][0]
 
@@ -125,7 +128,7 @@ def test_other_names_resolve_as_before(site, kind):
     assert site.resolves(WEB, WEB_ADDRESS)
     assert outcomes(site) == before
     if kind not in SEVERAL_SOURCES:
-        wait_until(lambda: ".db.service.local" in str(site.look_up(DB_ADDRESS)))
+        wait_until(lambda: "db1.node.service.local" in str(site.look_up(DB_ADDRESS)))
     assert site.complaints() == ""
 
     site.host.power_cycle()

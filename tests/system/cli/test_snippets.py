@@ -290,12 +290,13 @@ def test_failover_between_clusters_passes_the_resolver(host, server, name):
 
 def test_reverse_zone_through_unbound_keeps_other_names(host):
     """Follows "Reverse lookups" in contrib/resolver/README.md."""
+    host.server.register_host("app1", SERVICE_ADDRESS)
     lines = snippet(host, "unbound")
     lines += lines.replace("service.local", "10.in-addr.arpa")
     main = main_configuration("unbound", host.anchor, False).replace("10.in-addr.arpa", "168.192.in-addr.arpa")
     host.start_resolver("unbound", lines, main=main)
     assert_other_names_resolve(host)
-    assert "web.service.local" in host.output("getent", "hosts", SERVICE_ADDRESS)
+    assert "app1.node.service.local" in host.output("getent", "hosts", SERVICE_ADDRESS)
 
 
 @pytest.mark.parametrize("name", ["resolv", "networkmanager"])

@@ -126,7 +126,7 @@ def test_reverse_names_of_hosts_wait_for_the_last_node(mixed, forget_node_of_1_2
         mixed["new"].call("REGISTER", "web", address, 80, "ID", holder, "HOLDER", holder, "HOST_NAME", "app",
                           "HOST_ADDRESS", address)
     wait_served(mixed.values(), "web", "10.0.0.1", "10.0.0.2")
-    assert reverse_names() == {"a.web.service.local."}
+    assert "app.node.service.local." not in reverse_names()
     assert_nothing_was_rejected(mixed.values())
     forget_node_of_1_2()
     wait_until(lambda: reverse_names() == {"app.node.service.local."})

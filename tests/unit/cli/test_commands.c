@@ -348,11 +348,10 @@ static void a_purge_continues_after_a_full_list(void **state)
 
 static void static_records_are_read_page_by_page(void **state)
 {
-    expect(
-        ZONE, CLI_OK,
-        "> ZONE d 0\n< {'records':'d.\\t5\\tIN\\tTXT\\tx\\nd.\\t5\\tIN\\tNS\\tns.\\n','cursor':7,'ptr_domain':'p.'}\n"
-        "> ZONE d 7\n< {'records':'x.d.\\t5\\tIN\\tNS\\tother.\\n','cursor':0,'ptr_domain':'p.'}\n" NO_SERVICES SOA_END
-        "d.\t5\tIN\tNS\tns.\nd.\t5\tIN\tTXT\tx\nx.d.\t5\tIN\tNS\tother.\n");
+    expect(ZONE, CLI_OK,
+           "> ZONE d 0\n< {'records':'d.\\t5\\tIN\\tTXT\\tx\\nd.\\t5\\tIN\\tNS\\tns.\\n','cursor':7}\n"
+           "> ZONE d 7\n< {'records':'x.d.\\t5\\tIN\\tNS\\tother.\\n','cursor':0}\n" NO_SERVICES SOA_END
+           "d.\t5\tIN\tNS\tns.\nd.\t5\tIN\tTXT\tx\nx.d.\t5\tIN\tNS\tother.\n");
     expect(ZONE " --ns one --ns two", CLI_OK,
            "> ZONE d 0\n< {'records':'d.\\t5\\tIN\\tNS\\tns.\\n'}\n" NO_SERVICES
            "...@\tIN\tSOA\tone. hostmaster (\n" SOA_END "@\tIN\tNS\tone.\n@\tIN\tNS\ttwo.\n");

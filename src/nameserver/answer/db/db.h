@@ -6,10 +6,10 @@
  *
  *     answer_db ──► name table ──► node ──► static name: template {RRsets in wire format}
  *          │                          └───► service, tag or port: member list ──┐
- *          └──────► member index ──► instance or PTR name: members ─────────────┴─► template in the worker's cache
+ *          └──────► member index ──► instance name: a member ───────────────────┴─► template in the worker's cache
  *
- * Every existing name has a node, including empty non-terminals, except for instance and PTR names. A name that is in
- * neither structure gets NXDOMAIN inside a domain and REFUSED outside. */
+ * Every existing name has a node, including empty non-terminals, except for instance names. A name that is in neither
+ * structure gets NXDOMAIN inside a domain and REFUSED outside. */
 #ifndef NAMESERVER_ANSWER_DB_DB_H
 #define NAMESERVER_ANSWER_DB_DB_H
 

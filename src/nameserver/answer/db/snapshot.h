@@ -49,8 +49,8 @@ struct snapshot {
     _Atomic bool is_ra_always, has_chaos; /* From answer_options; a reload may update them in place. */
     const char *version, *server_id;      /* Not copied; must outlive the database. */
     struct regions *regions;              /* A reference, or NULL if no regions are configured. */
-    /* Supplies the SOA for PTR names outside all configured domains. Each such name is treated as a zone of its own, so
-     * the queried name takes the place of the apex. */
+    /* Supplies the SOA for the reverse names of hosts outside all configured domains. Each such name is treated as a
+     * zone of its own, so the queried name takes the place of the apex. */
     struct snapshot_domain reverse;
     bool has_cuts, has_wildcards; /* Set if any domain has them. */
     bool has_supplements;
@@ -111,8 +111,7 @@ struct answer_db {
     struct answer_reader **readers;
 };
 
-/* Returns a number that advances after a member list has been replaced, and after names or members have been added. It
- * invalidates cached PTR records.
+/* Returns a number that advances after a member list has been replaced, and after names or members have been added.
  *
  * A lookup reads several places in turn. It can miss a name that moves meanwhile from a place that it has yet to read
  * to one that it has read already. The addition precedes the removal, so the version has then changed, and the lookup

@@ -181,7 +181,6 @@ def test_names_do_not_capture_each_other(server):
     assert addresses(s, "primary.db") == addresses(s, "tcp.db") == addresses(s, "a.db") == ["10.0.0.1"]
     assert addresses(s, "b.db") == ["10.0.0.2"]
     assert len(s.query_records("_db._tcp.service.local", "SRV")) == 2
-    assert s.query_records("1.0.0.10.in-addr.arpa", "PTR") and not s.query("66.0.0.10.in-addr.arpa", "PTR").answer
     assert len(get(s, "health/service/primary.db?passing")) == 1
     assert s.cli("pick", "primary.db").stdout == "10.0.0.66:80\n"
     put(s, "agent/service/deregister/b")

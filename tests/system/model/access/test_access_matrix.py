@@ -30,7 +30,7 @@ COMMANDS = [
             "LIST payroll", "LIST PayRoll CONSISTENT", "REGIONS payroll", "WATCH payroll",
             "WATCH payroll FROM 1", "WATCH payroll EVENTS", "WATCH payroll AUDIT", "SUBSCRIBE * payroll",
             "EVENTS payroll", "AUDIT payroll COUNT 1", "QUERIES payroll TOP", "OVERRIDE payroll"]),
-    (READ, ["EXPLAIN payroll", "EXPLAIN x.payroll", "EXPLAIN _payroll._tcp", "EXPLAIN 9.9.9.10.in-addr.arpa"]),
+    (READ, ["EXPLAIN payroll", "EXPLAIN x.payroll", "EXPLAIN _payroll._tcp"]),
     (WRITE, ["REGISTER payroll 10.9.9.9 81", "RENEW payroll a", "DEREGISTER payroll a", "DRAIN payroll a",
              "REPORT payroll a CRITICAL", "SILENCE payroll 1h", "OVERRIDE payroll a WEIGHT 2",
              "OVERRIDE payroll a RESET", "OVERRIDE payroll ANSWER all", "OVERRIDE payroll RESET",
@@ -68,7 +68,7 @@ ROUTES = [
     (READ, ["/v1/health/service/{payroll}", "/v1/catalog/service/{payroll}", "/v1/health/checks/{payroll}",
             "/v1/agent/service/{a}", "/v1/agent/health/service/name/{payroll}", "/v1/agent/health/service/id/{a}",
             "GET /v1/services/{payroll}", "/v1/prometheus/{payroll}", "/v1/events?service=payroll",
-            "/v1/history?service=payroll", "/v1/query?name=9.9.9.10.in-addr.arpa&type=PTR", "/v1/queries?name=payroll",
+            "/v1/history?service=payroll", "/v1/queries?name=payroll",
             *(f"/v1/query?name={name}.service.local&type={kind}" for name, kind in (
                 ("payroll", "A"), ("a.payroll", "A"), ("all.payroll", "A"), ("_payroll._tcp", "SRV"), ("alias", "A"),
                 ("chain", "SRV"), ("x.wild", "A"), ("a.moved", "A"), ("mail", "MX")))]),

@@ -50,7 +50,7 @@ def test_name_outlasts_deployments(server, start_agent, tmp_path, start_network)
     assert reverse(s, address) == [NAME]
     assert s.query_records(NAME) == s.query_records("app1.node.consul") == [address]
     assert s.query_records("srv.node.consul") == []
-    assert all(reverse(s, other)[0].endswith(".rabbitmq.service.local.") for other in nameless)
+    assert not any(reverse(s, other) for other in nameless)
     assert catalog(s)["app1"] == address and set(catalog(s)) == {"srv", "app1", *nameless}
 
 

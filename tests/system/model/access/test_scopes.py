@@ -65,8 +65,6 @@ def test_explanation_has_only_the_services_of_the_token(server, tmp_path):
     s = server(options={"access.tokens": token_file(tmp_path, other="write=other,api*")})
     for service in "other", "payroll", "api.payroll":
         run(s, "admin", f"REGISTER {service} 10.9.9.9 80 ID api")
-    shared_address = str(run(s, "other", "EXPLAIN 9.9.9.10.in-addr.arpa"))
-    assert "api of other" in shared_address and "payroll" not in shared_address
     dotted = str(run(s, "other", "EXPLAIN api.payroll"))
     assert "contains a dot" in dotted and "served" not in dotted
     assert run(s, "other", "EXPLAIN othr").endswith("did you mean other?")

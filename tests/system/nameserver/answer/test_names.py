@@ -222,7 +222,6 @@ def test_target_of_the_id_all_leads_to_that_instance_only(server, instance):
     s.call("REGISTER", "web", "10.0.0.2", 82)
     assert f"0 1 81 {target}" in s.query_records(f"web.{D}", "SRV")
     assert f"{target} 1 IN A 10.0.0.1" in map(str, s.query(f"web.{D}", "SRV").additional)
-    assert s.query_records("1.0.0.10.in-addr.arpa", "PTR") == [target]
     assert (s.query_records(target), s.query_records(target, "TXT")) == (["10.0.0.1"], ['"k=v"'])
     s.call("DEREGISTER", "web", instance)
     assert s.dns.rcode(target) == "NXDOMAIN"

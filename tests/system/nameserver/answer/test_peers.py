@@ -75,7 +75,6 @@ def test_precedence_is_all_then_peers_then_id_then_tag(server, service):
         assert resolve(s, f"{name}.{service}") == [f"10.0.0.{n}" for n in numbers], name
         assert len(s.cli("explain", f"{name}.{service}").stdout.split(" is served")) == 1 + len(numbers), name
     assert f"all.Peers.{service}.{D}." in targets(s, f"peers.{service}")
-    assert s.query_records("1.0.0.10.in-addr.arpa", "PTR") == [f"all.Peers.{service}.{D}."]
     s.call("DEREGISTER", service, "peers")
     assert resolve(s, f"all.peers.{service}") == ["10.0.0.2"]
 

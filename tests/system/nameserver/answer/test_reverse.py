@@ -1,4 +1,4 @@
-"""Reverse lookups of registered and unregistered addresses, with dig -x and the C library."""
+"""Reverse lookups of hosts and of other addresses, with dig -x and the C library."""
 
 import json
 import sys
@@ -10,6 +10,7 @@ import dns.reversename
 import pytest
 
 import hosts
+from http_client import register
 from upstream import ONCE, Upstream, failed
 from waiting import TIMEOUT_S
 
@@ -20,37 +21,57 @@ def ptr(address):
     return str(dns.reversename.from_address(address)).rstrip(".")
 
 
-def test_dig_x(server):
+def test_only_hosts_have_reverse_names(server):
     s = server()
-    s.call("REGISTER", "web", "10.0.0.5,2001:db8::5", 80, "ID", "a")
-    s.call("REGISTER", "user_db", "10.0.0.5", 5432, "ID", "b", "CHECK", "ttl 1h")
-    assert s.dns.dig("-x", "10.0.0.5", "+short").split() == ["a.web.service.local.", "b.user-db.service.local."]
-    assert s.dns.dig("-x", "2001:db8::5", "+short", "+tcp").split() == ["a.web.service.local."]
-    s.call("DEREGISTER", "web", "a")
-    assert s.dns.dig("-x", "10.0.0.5", "+short").split() == ["b.user-db.service.local."]
+    s.register_host("app1", "10.0.0.5")
+    s.register_host("app2", "2001:db8::5")
+    s.call("REGISTER", "web", "10.0.0.6,2001:db8::6", 80)
+    assert s.dns.dig("-x", "10.0.0.5", "+short").split() == ["app1.node.service.local."]
+    assert s.dns.dig("-x", "2001:db8::5", "+short", "+tcp").split() == ["app2.node.service.local."]
+    assert s.dns.dig("-x", "10.0.0.6", "+short") == s.dns.dig("-x", "2001:db8::6", "+short") == ""
 
 
-def test_registration_overrides_upstream_nxdomain(server):
+@pytest.mark.parametrize("has_agent", [False, True], ids=["no agent", "agent"])
+def test_programs_that_register_their_reverse_name_stay_independent(server, has_agent):
+    """Like Spring Cloud, each program registers the reverse name of its address, or else the address."""
+    def start(service):
+        names = s.query_records(ptr("10.0.0.5"), "PTR")
+        address = names[0].rstrip(".") if names else "10.0.0.5"
+        assert register(s, service, ID=service, Address=address) == 200
+
+    with Upstream(failed("NXDOMAIN")) as u:
+        s = server(options={"forward.upstreams": u.address})
+        if has_agent:
+            s.register_host("app1", "10.0.0.5")
+        for service in "orders", "billing", "orders":  # The first program crashes, and starts again.
+            start(service)
+        assert s.query_records(s.name("orders")) == s.query_records(s.name("billing")) == ["10.0.0.5"]
+
+        s.call("DEREGISTER", "orders", "orders")
+        assert s.query_records(s.name("billing")) == ["10.0.0.5"]
+
+
+def test_host_overrides_upstream_nxdomain(server):
     with Upstream(failed("NXDOMAIN")) as u:
         s = server(options={"forward.upstreams": u.address, **ONCE})
         assert s.dns.rcode(ptr("10.0.0.5"), "PTR") == s.dns.rcode(ptr("198.18.0.5"), "PTR") == "NXDOMAIN"
         assert len(u.queries) == 2
         for address in "10.0.0.5", "198.18.0.5":
-            s.call("REGISTER", "web", address, 80, "ID", "a")
+            s.register_host("a", address)
             for tcp in False, True:
-                assert s.query(ptr(address), "PTR", tcp=tcp).answer[0].to_text().endswith("PTR a.web.service.local.")
+                assert s.query(ptr(address), "PTR", tcp=tcp).answer[0].to_text().endswith("PTR a.node.service.local.")
         assert s.query(ptr("10.0.0.5"), "PTR").rcode() == dns.rcode.NXDOMAIN
 
 
 def test_http_query_matches_dig(server):
     s = server()
-    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
+    s.register_host("a", "10.0.0.5")
     parameters = urllib.parse.urlencode({"name": ptr("10.0.0.5"), "type": "PTR"})
     with urllib.request.urlopen(f"http://{s.http}/v1/query?{parameters}", timeout=TIMEOUT_S) as reply:
         result = json.load(reply)
     line = s.dns.dig("-x", "10.0.0.5", "+noall", "+answer").split()
     assert line in [shown.split() for shown in result["text"].splitlines()]
-    assert result["explanation"] == ["The instance a of web is registered at this address."]
+    assert result["explanation"] == ["The name belongs to a host; it resolves regardless of health."]
 
 
 def test_c_library_finds_the_name(server, tmp_path):
@@ -66,9 +87,10 @@ def test_c_library_finds_the_name(server, tmp_path):
         host.run("ip", "link", "set", "lo", "up")
         with host:
             s = server(dns="127.0.0.1:53")
-            s.call("REGISTER", "web", "10.0.0.5,2001:db8::5", 80, "ID", "a")
-        for address in "10.0.0.5", "2001:db8::5":
-            assert host.run(*inside, "getent", "hosts", address).split() == [address, "a.web.service.local"]
-            assert host.run(*inside, sys.executable, "-c", PRINTS_NAME, address).split() == ["a.web.service.local"]
+            s.register_host("a", "10.0.0.5")
+            s.register_host("b", "2001:db8::5")
+        for address, name in ("10.0.0.5", "a.node.service.local"), ("2001:db8::5", "b.node.service.local"):
+            assert host.run(*inside, "getent", "hosts", address).split() == [address, name]
+            assert host.run(*inside, sys.executable, "-c", PRINTS_NAME, address).split() == [name]
     finally:
         host.close()

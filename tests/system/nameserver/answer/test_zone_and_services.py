@@ -99,13 +99,15 @@ def test_instance_name_blocks_a_wildcard_whether_cached_or_not(daemon):
         assert resolve(daemon, "other.down") == ["192.0.2.2"]
 
 
-def test_reverse_wildcard_covers_the_neighbours_of_an_instance(daemon):
-    assert resolve(daemon, "1.0.0.10.in-addr.arpa", "PTR") == ["a.ingress.service.local."]
+def test_reverse_wildcard_covers_the_neighbours_of_a_host(daemon):
+    daemon.register_host("app1", "10.0.0.1")
+    assert resolve(daemon, "1.0.0.10.in-addr.arpa", "PTR") == ["app1.node.service.local."]
     assert resolve(daemon, "77.0.0.10.in-addr.arpa", "PTR") == ["unknown.example."]
 
 
 @pytest.mark.parametrize("name,rdtype", [("1.0.9.10.in-addr.arpa", "PTR"), ("_sip._udp.pbx", "SRV")])
 def test_delegation_occludes_registered_names(daemon, name, rdtype):
+    daemon.register_host("app9", "10.9.0.1")
     assert is_referral(query(daemon, name, rdtype))
 
 

@@ -70,6 +70,7 @@ def start(make, upstream, **options):
         "dns.zone_file": "{directory}/zone", "forward.upstreams": upstream, "forward.timeout": "20s",
         "server.workers": 1, **options})
     s.call("REGISTER", "web", "10.9.0.1", 80, "ID", "a")
+    s.register_host("a", "10.9.0.1")
     return s
 
 
@@ -195,7 +196,7 @@ def test_client_without_recursion_gets_local_data(server, allow, query_flags):
     with Upstream() as u:
         s = start(server, u.address, **{"forward.allow": allow})
         assert len(s.query("db.service.local", flags=query_flags).answer) == 1
-        assert s.query_records(REVERSE, "PTR", flags=query_flags) == ["a.web.service.local."]
+        assert s.query_records(REVERSE, "PTR", flags=query_flags) == ["a.node.service.local."]
         assert not u.queries
 
 
@@ -203,7 +204,7 @@ def test_without_default_upstreams(server):
     s = start(server, "no", **{"forward corp.example.upstreams": "127.0.0.1:9"})
     assert s.dns.rcode("www.example.com") == "REFUSED"
     assert records(s.query("db.service.local"), "CNAME") == ["db.example.com."]
-    assert s.query_records(REVERSE, "PTR") == ["a.web.service.local."]
+    assert s.query_records(REVERSE, "PTR") == ["a.node.service.local."]
 
 
 def test_upstream_that_rejects_queries(server):
@@ -215,7 +216,7 @@ def test_upstream_that_rejects_queries(server):
 
 
 @both_transports
-def test_instance_name_is_the_fallback_for_its_address(server, tcp):
+def test_host_name_is_the_fallback_for_its_address(server, tcp):
     def knows_host(query):
         response = failed("NOERROR")(query)
         response.answer.append(rrset(query.question[0].name, "PTR host.example.com."))
@@ -224,12 +225,12 @@ def test_instance_name_is_the_fallback_for_its_address(server, tcp):
     with Upstream() as u:
         s = start(server, u.address)
         for u.handler in (failed("NXDOMAIN"), failed("NOERROR"), failed("REFUSED")):
-            assert s.query_records(REVERSE, "PTR", tcp=tcp) == ["a.web.service.local."]
+            assert s.query_records(REVERSE, "PTR", tcp=tcp) == ["a.node.service.local."]
         u.handler = knows_host
         wait_until(lambda: s.query_records(REVERSE, "PTR", tcp=tcp) == ["host.example.com."])
         u.handler = drop
-        s.call("REGISTER", "web", "10.9.0.2", 80, "ID", "b")
-        assert s.query_records("2.0.9.10.in-addr.arpa", "PTR", tcp=tcp) == ["b.web.service.local."]
+        s.register_host("b", "10.9.0.2")
+        assert s.query_records("2.0.9.10.in-addr.arpa", "PTR", tcp=tcp) == ["b.node.service.local."]
 
 
 @pytest.mark.parametrize("query_flags", [0, dns.flags.RD], ids=["stub-zone", "forward-zone"])
@@ -240,5 +241,5 @@ def test_upstream_that_routes_the_reverse_zone_back(server, query_flags):
 
     with Upstream(send_back) as u:
         s = start(server, u.address, **{"forward.tries": 1})
-        assert s.query_records(REVERSE, "PTR") == ["a.web.service.local."]
+        assert s.query_records(REVERSE, "PTR") == ["a.node.service.local."]
         assert s.dns.rcode("7.0.9.10.in-addr.arpa", "PTR") == "NXDOMAIN"

@@ -99,14 +99,14 @@ def test_switch_changes_no_result(host, server, tmp_path, count):
         s = server(dev=False, config="", dns="127.0.0.1:53", through=host.wrapper)
         resolv_conf.write_text("nameserver 127.0.0.1\n")
         s.wait_log("the previous upstreams stay in use")
-        for address in [a for a in addresses if a.startswith(("10.", "198.18.", "fd"))][:20]:
-            s.call("REGISTER", "web", address, 80)
+        for n, address in enumerate([a for a in addresses if a.startswith(("10.", "198.18.", "fd"))][:20]):
+            s.register_host(f"app{n}", address)
         for options in ("", "options use-vc\n", "options edns0 trust-ad\n"):
             resolv_conf.write_text(f"{SEARCH}nameserver 127.0.0.1\n{options}")
             for _ in range(2):  # The second pass uses the cache.
                 # A stalled machine can delay a PTR response beyond 300 ms, so only that difference is retried.
                 after = lookups(host, keys)
-                if any(".web.service.local" in line for line in after):
+                if any(".node.service.local" in line for line in after):
                     after = lookups(host, keys)
                 assert after ^ before == set()
         for question in {(name, t) for name, rdtype, _ in OTHER_RECORDS for t in (rdtype, "ANY", "SOA", "DS")}:

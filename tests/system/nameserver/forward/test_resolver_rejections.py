@@ -19,7 +19,7 @@ from upstream import ADDRESS, Upstream, failed, found
 from waiting import wait_until
 
 SERVER = f"{NETWORK}11"
-INSTANCE = "one.web.service.local."
+HOST = "one.node.service.local."
 PRIVATE = ("10.2.0.1", "100.64.0.1", "fd00::1")
 FILTER, PUBLIC = "9.9.9.9", "8.8.8.8"
 
@@ -78,25 +78,26 @@ def test_newly_rejected_name_ends_with_its_ttl(site):
 
 
 @pytest.mark.parametrize("denial", ["NXDOMAIN", "NOERROR"])
-def test_private_address_has_a_name_while_it_has_an_instance(site, denial):
+def test_private_address_has_a_name_while_its_host_has_one(site, denial):
     def is_denied(address):
         return site.local.rcode(*reverse(address)) == denial and not site.local.query_records(*reverse(address))
 
     site.own.handler = failed(denial)
     for address in PRIVATE:
+        site.server.call("REGISTER", "web", address, 80)
         assert is_denied(address)
-        site.server.call("REGISTER", "web", address, 80, "ID", "one")
+        site.server.register_host("one", address)
         for tcp in False, True:
-            wait_until(lambda: site.local.query_records(*reverse(address), tcp=tcp) == [INSTANCE])
-        site.server.call("DEREGISTER", "web", "one")
+            wait_until(lambda: site.local.query_records(*reverse(address), tcp=tcp) == [HOST])
+        site.server.call("DEREGISTER", "agent", "one")
         wait_until(lambda: is_denied(address))
     site.server.stop()
     assert all(is_denied(address) for address in PRIVATE)
 
 
-def test_instance_does_not_change_other_reverse_lookups(site):
-    for address in *PRIVATE, "198.41.0.4":
-        site.server.call("REGISTER", "web", address, 80)
+def test_host_does_not_change_other_reverse_lookups(site):
+    for n, address in enumerate([*PRIVATE, "198.41.0.4"]):
+        site.server.register_host(f"app{n}", address)
     assert site.local.rcode(*reverse("198.41.0.4")) == "NXDOMAIN"
     site.own.handler = naming("host.corp.")
     for address in *PRIVATE, "198.41.0.4", "10.2.0.2":
@@ -118,6 +119,6 @@ def test_public_resolvers_keep_their_order(site, tmp_path):
     with Upstream(lambda query: found(query, "0.0.0.0"), FILTER, 53), Upstream(found, PUBLIC, 53) as second:
         (tmp_path / "resolv.conf").write_text(f"nameserver {FILTER}\nnameserver {PUBLIC}\n")
         assert wait_until(lambda: site.local.query_records("ads.example")) == ["0.0.0.0"]
-        site.server.call("REGISTER", "web", PRIVATE[0], 80, "ID", "one")
-        wait_until(lambda: site.local.query_records(*reverse(PRIVATE[0])) == [INSTANCE])
+        site.server.register_host("one", PRIVATE[0])
+        wait_until(lambda: site.local.query_records(*reverse(PRIVATE[0])) == [HOST])
         assert "ads.example." not in second.names()

@@ -65,7 +65,6 @@ def test_alias_follows_the_healthy_instances(server):
     srv = s.query(s.name("app"), "SRV")
     assert [str(r) for r in srv.answer[0]] == ["0 1 7 a.app.service.local."]
     assert sorted(str(r) for r in srv.additional[0]) == ["10.0.0.1", "10.0.0.2"]
-    assert s.query_records("1.0.0.10.in-addr.arpa", "PTR") == ["one.db.service.local."]
     (entry,) = json.loads(http_request(s, "GET", "/v1/health/service/app?passing")[2])
     assert entry["Service"]["Address"] == DB
 

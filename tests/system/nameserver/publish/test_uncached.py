@@ -11,7 +11,7 @@ from stopped_thread import StoppedThread
 from waiting import TIMEOUT_S
 
 DOMAIN = "service.local"
-A, PTR, SRV = 1, 12, 33
+A, SRV = 1, 33
 WINDOW = 50  # a burst of queries or responses fits Linux's default receive buffer of 208 KiB
 
 
@@ -35,7 +35,7 @@ def register(s, services):
 
 
 def cases(i):
-    """Yields ten names of service `i`, each with a type and the set of the expected RDATA."""
+    """Yields seven names of service `i`, each with a type and the set of the expected RDATA."""
     addresses = [address_of(i, k) for k in range(3)]
     targets = [wire_name(f"n{k}.svc{i}.{DOMAIN}") for k in range(3)]
     records = [struct.pack("!HHH", 0, 1, 8000 + k) + targets[k] for k in range(3)]
@@ -45,7 +45,6 @@ def cases(i):
     yield f"red.svc{i}.{DOMAIN}", SRV, {records[2]}
     for k in range(3):
         yield f"n{k}.svc{i}.{DOMAIN}", A, {addresses[k]}
-        yield socket.inet_ntoa(addresses[k][::-1]) + ".in-addr.arpa", PTR, {targets[k]}
 
 
 def query_for(name, rdtype, query_id):

@@ -103,12 +103,9 @@ static void a_check_that_the_server_has_added_is_omitted(void **state)
 static void a_stopping_instance_is_copied_without_its_holder(void **state)
 {
     struct catalog_instance i;
-    assert_int_equal(
-        parse("*16\r\n" HEAD "+lease_ms\r\n:9000\r\n+holder\r\n+h\r\n+stopping\r\n#t\r\n+resolved\r\n*0\r\n", &i, NULL),
-        0);
+    assert_int_equal(parse("*14\r\n" HEAD "+lease_ms\r\n:9000\r\n+holder\r\n+h\r\n+stopping\r\n#t\r\n", &i, NULL), 0);
     assert_int_equal(attribute_count(i.spec, ATTRIBUTE_HOLDER), 0);
     assert_true(i.is_stopping);
-    assert_true(i.has_host);
     catalog_instance_fini(&i);
 }
 

@@ -462,33 +462,16 @@ static void metadata_that_is_too_long_for_a_string_is_omitted(void **state)
     expect_records(&b, "TXT", expected);
 }
 
-static void a_reverse_zone_has_the_addresses_below_its_apex(void **state)
+static void a_reverse_zone_has_no_services(void **state)
 {
-    static const struct {
-        const char *domain;
-        bool has_host;
-        const char *expected;
-    } rows[] = {
-        {"0.10.IN-ADDR.arpa", false, "6.0\tIN\tPTR\tb.web.d.\n"},
-        {"0.10.in-addr.arpa", true, ""},
-        {"0.11.in-addr.arpa", false, ""},
-        {"0.in-addr.arpa", false, ""},
-        {"6.0.0.10.in-addr.arpa", false, ""},
-        {"0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.8.b.d.0.1.0.0.2.ip6.arpa", false,
-         "6\tIN\tPTR\tb.web.d.\n7\tIN\tPTR\tc.web.d.\n"},
-        {"ip6.arpa", true, "7.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.8.b.d.0.1.0.0.2\tIN\tPTR\tc.web.d.\n"},
-    };
-    char ptr_domain[] = "d.";
+    static const char *const domains[] = {"0.10.IN-ADDR.arpa", "8.b.d.0.1.0.0.2.ip6.arpa", "ip6.arpa"};
     struct format_fixture b;
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(domains); i++) {
         setup(&b, &format_zone);
-        b.options.domain = rows[i].domain;
-        b.run.statics.ptr_domain = ptr_domain;
+        b.options.domain = domains[i];
         add(&b, STATE_PASSING, &dual);
-        add(&b, STATE_PASSING, &v6);
-        b.instances[0].has_host = rows[i].has_host;
         service(&b, "web");
-        expect_records(&b, "", rows[i].expected);
+        expect_records(&b, "", "");
     }
 }
 
@@ -663,7 +646,7 @@ int main(void)
         cmocka_unit_test(a_tag_has_the_instances_that_are_published_under_it),
         cmocka_unit_test(special_tags_have_only_the_names_that_the_server_gives_them),
         cmocka_unit_test(names_that_are_too_long_are_omitted),
-        cmocka_unit_test(a_reverse_zone_has_the_addresses_below_its_apex),
+        cmocka_unit_test(a_reverse_zone_has_no_services),
         cmocka_unit_test(metadata_that_is_too_long_for_a_string_is_omitted),
     };
     return cmocka_run_group_tests_name("cli format", tests, NULL, NULL);

@@ -60,7 +60,7 @@ static const char *check_order(const struct ref_model *w, const struct ref_set *
             return mismatch("priorities are out of order");
         bool is_any_order =
             type != T_SRV && (w->policy.order == REF_RANDOM || (weights_differ && set->n_expected < set->n));
-        if ((w->policy.order == REF_FIXED || type == T_PTR) && order[at] != first)
+        if (w->policy.order == REF_FIXED && order[at] != first)
             return mismatch("fixed order begins elsewhere");
         if ((!is_any_order || w->policy.order == REF_FIXED) && !is_rotation(order + at, count - at, first, end - first))
             return mismatch("not a rotation");
@@ -299,24 +299,6 @@ static void put_soa(struct encoder *o, const struct ref_model *w, const char *do
     }
 }
 
-/* Each reverse name is treated as its own zone, so the query name owns the SOA record. */
-static void put_reverse_soa(struct encoder *o, const struct ref_model *w)
-{
-    static const uint32_t numbers[] = {3600, 600, 86400};
-    uint8_t owner[2], rdata[64];
-    ref_put16(owner, 0xc000 | 12);
-    ref_put16(rdata, 0xc000 | 12);
-    size_t len = 2 + ref_put_name(rdata + 2, "nobody.invalid");
-    ref_put32(rdata + len, w->serial);
-    for (size_t i = 0; i < 3; i++)
-        ref_put32(rdata + len + 4 + 4 * i, numbers[i]);
-    ref_put32(rdata + len + 16, w->negative_ttl_s);
-    if (put_rr(o, owner, 2, T_SOA, w->negative_ttl_s, rdata, len + 20))
-        o->ns++;
-    else
-        o->tc = true;
-}
-
 struct ref_query {
     char name[NAME_CAP];
     size_t name_len, end;
@@ -431,10 +413,9 @@ static const char *verify_name(struct verifier *j, struct ref_set *set)
     for (int links = 0;; links++) {
         ref_fold(name, false, exact);
         const char *domain = ref_domain_of(j->w, exact);
-        if (domain == NULL && (links > 0 || !ref_find_reverse(j->w, exact, j->q->type, set)))
+        if (domain == NULL)
             return NULL;
-        if (domain != NULL)
-            ref_find(j->w, domain, name, j->q->type, set);
+        ref_find(j->w, domain, name, j->q->type, set);
         if (links == LINKS_MAX && set->has_cname)
             return NULL;
         bool is_for_instances = j->q->type == T_A || j->q->type == T_AAAA || j->q->type == T_SRV;
@@ -462,10 +443,7 @@ static const char *verify_name(struct verifier *j, struct ref_set *set)
             return NULL;
         }
         j->rcode = set->name_exists ? 0 : 3;
-        if (domain != NULL)
-            put_soa(j->o, j->w, domain, name_at, strlen(name) + 2);
-        else
-            put_reverse_soa(j->o, j->w);
+        put_soa(j->o, j->w, domain, name_at, strlen(name) + 2);
         return NULL;
     }
 }
@@ -486,7 +464,7 @@ const char *reference_verify(const struct ref_model *w, const uint8_t *query, si
     struct ref_set set = {.rrs = rrs};
     char exact[NAME_CAP];
     ref_fold(q.name, false, exact);
-    bool is_authoritative = ref_domain_of(w, exact) != NULL || ref_find_reverse(w, exact, q.type, &set);
+    bool is_authoritative = ref_domain_of(w, exact) != NULL;
     if (!is_authoritative) {
         j.rcode = 5;
         j.ede = 20;

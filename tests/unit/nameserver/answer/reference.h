@@ -61,10 +61,6 @@ struct ref_model {
     uint16_t keepalive;
 };
 
-/* Writes the reverse lookup name (in-addr.arpa or ip6.arpa) of a 4-byte or 16-byte address. */
-#define REF_REVERSE_TEXT 80
-void reference_reverse(const uint8_t *address, size_t len, char out[REF_REVERSE_TEXT]);
-
 /* Verifies `response` against the well-formed `query`. Returns NULL if it is correct, or an error message in a static
  * buffer. */
 const char *reference_verify(const struct ref_model *w, const uint8_t *query, size_t query_len, const uint8_t *response,

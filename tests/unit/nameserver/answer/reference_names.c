@@ -233,7 +233,7 @@ static void add_address(struct ref_set *set, const uint8_t *address, size_t len,
     rr->weight = weight;
 }
 
-/* Writes the host name that SRV and PTR records use for the instance. */
+/* Writes the host name that SRV records use for the instance. */
 static void target_of(const struct ref_instance *i, const char *domain, char out[4 * NAME_CAP])
 {
     snprintf(out, 4 * NAME_CAP, "%s.%s", i->id, i->service);
@@ -431,49 +431,4 @@ void ref_find(const struct ref_model *w, const char *domain, const char *name, u
     }
     set->name_exists = has_records_below(w, domain, loose, exact, true);
     set->is_vacant = has_static_at_or_below(w, exact, false);
-}
-
-/* ── Reverse lookups ── */
-
-void reference_reverse(const uint8_t *address, size_t len, char out[REF_REVERSE_TEXT])
-{
-    size_t at = 0;
-    for (size_t i = len; i-- > 0;)
-        at += (size_t)snprintf(out + at, REF_REVERSE_TEXT - at, len == 4 ? "%u." : "%x.%x.",
-                               len == 4 ? address[i] : address[i] & 15U, address[i] >> 4);
-    snprintf(out + at, REF_REVERSE_TEXT - at, "%s.arpa", len == 4 ? "in-addr" : "ip6");
-}
-
-static bool has_reverse_name(const struct ref_instance *i, const char *exact)
-{
-    char v4[REF_REVERSE_TEXT], v6[REF_REVERSE_TEXT];
-    reference_reverse(i->v4, 4, v4);
-    reference_reverse(i->v6, 16, v6);
-    return (i->has_v4 && strcmp(v4, exact) == 0) || (i->has_v6 && strcmp(v6, exact) == 0);
-}
-
-/* Returns PTR records for at most the first eight instances and at most 400 bytes, so that the response fits every
- * client's UDP buffer. */
-bool ref_find_reverse(const struct ref_model *w, const char *exact, uint16_t type, struct ref_set *set)
-{
-    struct ref_rr *rrs = set->rrs;
-    *set =
-        (struct ref_set){.rrs = rrs, .ede = -1, .expiry_ms = UINT64_MAX, .ttl_s = w->policy.ttl_s, .is_dynamic = true};
-    size_t bytes = 0, n = 0;
-    for (size_t i = 0; i < w->n_instances && bytes <= 400 && n < 8; i++) {
-        char target[4 * NAME_CAP];
-        if (!has_reverse_name(&w->instances[i], exact))
-            continue;
-        n++;
-        set->name_exists = set->has_records = true;
-        target_of(&w->instances[i], w->domains[0], target);
-        bytes += 12 + strlen(target) + 2;
-        if (type != T_PTR || bytes > 400)
-            continue;
-        struct ref_rr *rr = new_rr(set);
-        rr->len = ref_put_name(rr->rdata, target);
-        set->expiry_ms = w->instances[i].expiry_ms < set->expiry_ms ? w->instances[i].expiry_ms : set->expiry_ms;
-    }
-    set->n_expected = set->n;
-    return set->name_exists;
 }

@@ -63,8 +63,6 @@ size_t ref_put_name(uint8_t *out, const char *name); /* Text to wire format; ret
 size_t ref_get_name(const uint8_t *wire, char *out); /* Wire format to text; returns the wire length. */
 /* Looks up the records of `type` for `name` in `domain`. set->rrs must have room for RRS_MAX records. */
 void ref_find(const struct ref_model *w, const char *domain, const char *name, uint16_t type, struct ref_set *set);
-/* Looks up a lowercase reverse name. Returns false if no instance has the corresponding address. */
-bool ref_find_reverse(const struct ref_model *w, const char *exact, uint16_t type, struct ref_set *set);
 
 static inline uint16_t ref_get16(const uint8_t *p)
 {

@@ -307,15 +307,6 @@ static void random_case(char *name)
             *name ^= 0x20;
 }
 
-static void random_address(char out[512])
-{
-    static const struct ref_instance unregistered = {.has_v4 = true, .v4 = {10, 0, 0, 77}};
-    uint32_t at = random_below((uint32_t)model.n_instances + 1);
-    const struct ref_instance *i = at < model.n_instances ? &instances[at] : &unregistered;
-    bool is_v6 = i->has_v6 && (!i->has_v4 || random_below(2) == 0);
-    reference_reverse(is_v6 ? i->v6 : i->v4, is_v6 ? 16 : 4, out);
-}
-
 static void random_name(char out[512])
 {
     static const char *const plain[] = {
@@ -356,7 +347,7 @@ static void random_name(char out[512])
                                         : "corp-x.example");
         break;
     case 6:
-        random_address(out);
+        snprintf(out, 512, "%u.0.0.10.in-addr.arpa", random_below(12));
         break;
     default:
         snprintf(out, 512, "%s.%s", service, domain);

@@ -7,6 +7,7 @@
 
 #include <cmocka.h>
 
+#include "nameserver/answer/db/lookup.h"
 #include "tests/lib/c/heap.h"
 #include "tests/unit/nameserver/answer/exchange.h"
 
@@ -389,27 +390,12 @@ static void index_candidates_are_verified(void **state)
         {"\1a\3web", 6, "a.web.t"},
         {"\2xy\3web", 7, "xy.web.t"},
         {"\2ab\3www", 7, "ab.www.t"},
-        {"\12\0\0\2", 4, "2.0.0.10.in-addr.arpa"},
-        {"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\2", 16,
-         "2.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.ip6.arpa"},
     };
     for (size_t i = 0; i < sizeof(collisions) / sizeof(collisions[0]); i++) {
         uint32_t hash = member_index_hash(collisions[i].key, collisions[i].len, f.answer_db->key);
         member_index_add(&f.answer_db->members, hash, m, &f.answer_db->batch);
         assert_int_equal(query(collisions[i].name, DNS_ANY).n_answers, 0);
     }
-    /* A worker may see a member twice while its entry moves. */
-    uint32_t hash = member_index_hash("\12\0\0\1", 4, f.answer_db->key);
-    member_index_add(&f.answer_db->members, hash, m, &f.answer_db->batch);
-    assert_string_equal(query("1.0.0.10.in-addr.arpa", DNS_PTR).text,
-                        "NOERROR aa\nan 1.0.0.10.in-addr.arpa. 5 PTR ab.web.t.\n");
-}
-
-static void reverse_zone_alone_has_no_targets(void **state)
-{
-    dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"10.in-addr.arpa"}});
-    add(&(struct test_instance){.id = "a", .address = "10.0.0.1"});
-    assert_string_equal(query("1.0.0.10.in-addr.arpa", DNS_PTR).text, "NXDOMAIN aa\nns 10.in-addr.arpa. 5 SOA\n");
 }
 
 /* ── names that differ only in '_' and '-' ── */
@@ -528,36 +514,6 @@ static void address_for_a_region_replaces_both_families(void **state)
     assert_int_equal(query("web.t", DNS_AAAA).n_answers, 1);
 }
 
-/* ── PTR ── */
-
-static void pointer_records_are_limited_to_400_bytes(void **state)
-{
-    static const char long_id[] = "abcdefghijabcdefghijabcdefghijabcdefghijabcdefghijabcdefghij";
-    char id[64];
-    for (int i = 0; i < 5; i++) { /* Each record has 80 bytes. */
-        snprintf(id, sizeof(id), "%d%.59s", i, long_id);
-        add(&(struct test_instance){.id = id, .address = "10.0.0.1"});
-    }
-    assert_int_equal(query("1.0.0.10.in-addr.arpa", DNS_PTR).n_answers, 5);
-    add(&(struct test_instance){.id = "x", .address = "10.0.0.1", .lease_ms = 1500});
-    const char *text = query("1.0.0.10.in-addr.arpa", DNS_PTR).text;
-    assert_int_equal(count_occurrences(text, " 5 PTR "), 5); /* The omitted instance does not shorten the TTL. */
-    assert_int_equal(count_occurrences(text, " PTR "), 5);
-}
-
-static void pointer_lease_is_read_again_at_once_only_for_one_instance(void **state)
-{
-    add(&(struct test_instance){.id = "a", .address = "10.0.0.1", .lease_ms = 4000});
-    add(&(struct test_instance){.id = "b", .address = "10.0.0.2", .lease_ms = 4000});
-    add(&(struct test_instance){.id = "c", .address = "10.0.0.2", .lease_ms = 4000});
-    for (int i = 0; i < 5; i++) {
-        query("1.0.0.10.in-addr.arpa", DNS_PTR);
-        query("2.0.0.10.in-addr.arpa", DNS_PTR);
-        f.now_ms++;
-    }
-    assert_int_equal(cache_misses(), 5 + 2);
-}
-
 /* ── subsets by weight ── */
 
 static void light_instances_complete_a_subset(void **state)
@@ -592,31 +548,7 @@ static void each_target_keeps_its_address_in_every_rotation(void **state)
     }
 }
 
-/* ── clients that may recurse ── */
-
-static void only_reverse_names_out_of_zone_go_to_the_forwarder(void **state)
-{
-    dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"t", "10.in-addr.arpa"}});
-    add(&(struct test_instance){.id = "a", .address = "10.0.0.1"});
-    add(&(struct test_instance){.id = "b", .address = "192.0.2.1"});
-    static const struct {
-        const char *name;
-        uint16_t type;
-        const char *start;
-    } cases[] = {
-        {"1.0.0.10.in-addr.arpa", DNS_PTR, "NOERROR aa ra\nan"},
-        {"1.0.0.10.in-addr.arpa", DNS_TXT, "NOERROR aa ra\nns"},
-        {"web.t", DNS_PTR, "NOERROR aa ra\nns"},
-        {"1.2.0.192.in-addr.arpa", DNS_PTR, "forward partial ra\n"},
-        {"1.2.0.192.in-addr.arpa", DNS_TXT, "forward partial ra\n"},
-        {"2.2.0.192.in-addr.arpa", DNS_PTR, "forward ra\n"},
-    };
-    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        const struct exchange x = {.query = {.name = cases[i].name, .type = cases[i].type},
-                                   .out_of_zone = OUT_OF_ZONE_FORWARDED};
-        assert_memory_equal(exchange_run(&f, &x).text, cases[i].start, strlen(cases[i].start));
-    }
-}
+/* ── named ports ── */
 
 static void named_port_hides_the_tag_with_its_name_while_it_exists(void **state)
 {
@@ -650,18 +582,14 @@ int main(void)
         cmocka_unit_test_setup_teardown(rebuilds_are_less_frequent_for_larger_names, setup, teardown),
         cmocka_unit_test_setup_teardown(long_lease_needs_no_rebuild_until_it_limits_the_ttl, setup, teardown),
         cmocka_unit_test_setup_teardown(index_candidates_are_verified, setup, teardown),
-        cmocka_unit_test_setup_teardown(reverse_zone_alone_has_no_targets, setup, teardown),
         cmocka_unit_test_setup_teardown(static_name_hides_both_spellings, setup, teardown),
         cmocka_unit_test_setup_teardown(domains_keep_their_own_spelling, setup, teardown),
         cmocka_unit_test_setup_teardown(rare_types_share_a_template, setup, teardown),
         cmocka_unit_test_setup_teardown(window_is_kept_from_the_first_query, setup, teardown),
         cmocka_unit_test_setup_teardown(regions_of_a_spillover_share_one_ttl, setup, teardown),
         cmocka_unit_test_setup_teardown(address_for_a_region_replaces_both_families, setup, teardown),
-        cmocka_unit_test_setup_teardown(pointer_records_are_limited_to_400_bytes, setup, teardown),
-        cmocka_unit_test_setup_teardown(pointer_lease_is_read_again_at_once_only_for_one_instance, setup, teardown),
         cmocka_unit_test_setup_teardown(light_instances_complete_a_subset, setup, teardown),
         cmocka_unit_test_setup_teardown(each_target_keeps_its_address_in_every_rotation, setup, teardown),
-        cmocka_unit_test_setup_teardown(only_reverse_names_out_of_zone_go_to_the_forwarder, setup, teardown),
         cmocka_unit_test_setup_teardown(named_port_hides_the_tag_with_its_name_while_it_exists, setup, teardown),
     };
     return cmocka_run_group_tests_name("registered names", tests, NULL, NULL);

@@ -478,7 +478,7 @@ static void reverse_name_is_answered_during_overload(void **state)
     buf_reset(&u.log);
     assert_true(resolve_partial("alias.lan A", 0));
     assert_true(upstreams_resolve(&u, REVERSE " PTR nord", 0));
-    upstreams_expect(&u, ""); /* Only the address of an instance is answered from local data. */
+    upstreams_expect(&u, ""); /* Only the address of a host is answered from local data. */
 }
 
 static void cancelled_chase_leaves_no_timer(void **state)
@@ -535,7 +535,7 @@ static void only_private_reverse_zones_on_the_default_route_fall_back(void **sta
     upstreams_resolve(&u, "8.8.8.8.in-addr.arpa PTR nord", 20);
     upstreams_resolve(&u, "1.0.168.192.in-addr.arpa PTR nord", 20);
     assert_int_equal(upstreams_counter(&u, chased), 0);
-    assert_true(upstreams_resolve(&u, "2.0.9.10.in-addr.arpa PTR nord", 0)); /* No instance has this address. */
+    assert_true(upstreams_resolve(&u, "2.0.9.10.in-addr.arpa PTR nord", 0)); /* No host has this address. */
     upstreams_expect_response(
         &u, "NXDOMAIN aa ra | | 10.in-addr.arpa 5 SOA 10.in-addr.arpa nobody.invalid 1 3600 1200 604800 5");
 }
@@ -674,12 +674,12 @@ static void parent_that_sends_the_ds_query_back_does_not_wait_for_itself(void **
     upstreams_expect_response(&u, OWN_DENIAL);
 }
 
-/* ── the reverse names of instances, on a local resolver ── */
+/* ── the reverse names of hosts, on a local resolver ── */
 
 #define SITE_DENIAL "NXDOMAIN rd ra | | arpa SOA"
 
-/* The server b has an instance at an address that the upstream a does not name. */
-static void setup_instance(void)
+/* The server b has a host at an address that the upstream a does not name. */
+static void setup_host(void)
 {
     setup();
     upstreams_route(&u, "sd", "b")->is_live = true;
@@ -688,9 +688,9 @@ static void setup_instance(void)
     upstreams_script(&u, 'b', REVERSE " PTR", "NOERROR | " REVERSE " PTR one.web.sd");
 }
 
-static void instance_keeps_its_reverse_name_in_an_outage(void **state)
+static void host_keeps_its_reverse_name_in_an_outage(void **state)
 {
-    setup_instance();
+    setup_host();
     upstreams_resolve(&u, REVERSE " PTR", 100);
     upstreams_expect_response(&u, "NOERROR rd ra | " REVERSE " PTR one.web.sd");
     u.servers[1].is_unresponsive = true;
@@ -703,7 +703,7 @@ static void instance_keeps_its_reverse_name_in_an_outage(void **state)
 
 static void dead_servers_delay_only_the_first_denial(void **state)
 {
-    setup_instance();
+    setup_host();
     u.servers[1].is_unresponsive = true;
     upstreams_resolve(&u, REVERSE " PTR", 350);
     upstreams_expect_response(&u, SITE_DENIAL);
@@ -718,7 +718,7 @@ static void dead_servers_delay_only_the_first_denial(void **state)
 
 static void denial_on_a_reverse_route_is_final(void **state)
 {
-    setup_instance();
+    setup_host();
     upstreams_route(&u, "10.in-addr.arpa", "a");
     upstreams_resolve(&u, REVERSE " PTR", 100);
     upstreams_expect_response(&u, SITE_DENIAL);
@@ -726,7 +726,7 @@ static void denial_on_a_reverse_route_is_final(void **state)
 
 static void denial_survives_the_removal_of_the_live_route(void **state)
 {
-    setup_instance();
+    setup_host();
     u.servers[1].is_unresponsive = true;
     upstreams_resolve(&u, REVERSE " PTR", 100);
     u.o.table.n_routes = 1;
@@ -786,7 +786,7 @@ int main(void)
         TEST(parent_is_asked_only_for_ds_at_the_apex),
         TEST(parent_has_half_of_the_timeout),
         TEST(parent_that_sends_the_ds_query_back_does_not_wait_for_itself),
-        TEST(instance_keeps_its_reverse_name_in_an_outage),
+        TEST(host_keeps_its_reverse_name_in_an_outage),
         TEST(dead_servers_delay_only_the_first_denial),
         TEST(denial_on_a_reverse_route_is_final),
         TEST(denial_survives_the_removal_of_the_live_route),

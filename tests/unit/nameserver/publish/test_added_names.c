@@ -126,7 +126,6 @@ static void nodes_are_in_each_forward_domain_after_a_reload(void **state)
     assert_int_equal(first_address("north.node.nodes"), 1);
     assert_int_equal(n_answers("north.node.node.consul", DNS_A), 0);
     assert_int_equal(n_answers("north.node.10.in-addr.arpa", DNS_A), 0);
-    assert_string_equal(publish_ptr_domain(f.publisher), "consul.");
 }
 
 static void virtual_names_exist_in_both_spellings_without_instances(void **state)

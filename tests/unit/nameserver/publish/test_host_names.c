@@ -13,6 +13,7 @@
 #include "dns/reverse.h"
 #include "tests/lib/c/dns_fixture.h"
 #include "tests/lib/c/heap.h"
+#include "tests/unit/nameserver/answer/exchange.h"
 
 static struct dns_fixture f;
 static struct node_info north = {.name = "north", .host = "10.0.9.1", .is_listed = true};
@@ -139,7 +140,7 @@ static void unusual_names_and_addresses(void **state)
     const char *const names[] = {"localhost", "two..dots", ".", "peers"};
     for (size_t k = 0; k < ARRAY_LEN(names); k++) {
         ADD("c", names[k], "10.0.0.3");
-        assert_string_equal(reverse("10.0.0.3"), "c.web.test.");
+        assert_string_equal(reverse("10.0.0.3"), "");
     }
     const char *const addresses[] = {"example.com", "a@10.0.0.3", "10.0.0.3,fd00::3", "?"};
     for (size_t k = 0; k < ARRAY_LEN(addresses); k++) {
@@ -148,11 +149,11 @@ static void unusual_names_and_addresses(void **state)
     }
 }
 
-static void container_keeps_its_reverse_name(void **state)
+static void container_has_no_reverse_name(void **state)
 {
     ADD("a", "app", "10.0.0.1", .at = "172.17.0.2");
     assert_named("app", "10.0.0.1");
-    assert_string_equal(reverse("172.17.0.2"), "a.web.test.");
+    assert_string_equal(reverse("172.17.0.2"), "");
 }
 
 static void hosts_behind_one_address_have_their_own_names(void **state)
@@ -171,7 +172,7 @@ static void name_in_use_passes_on_only_when_it_is_free(void **state)
     ADD("b", "app", "10.0.0.5", .from = "192.0.2.5");
     dns_fixture_remove(&f, "web", "a");
     assert_named("app", "10.0.0.5");
-    assert_string_equal(reverse("10.0.0.2"), "clone.web.test.");
+    assert_string_equal(reverse("10.0.0.2"), "");
     dns_fixture_remove(&f, "web", "b");
     assert_named("app", "10.0.0.2");
 }
@@ -184,7 +185,7 @@ static void dead_host_yields_only_to_its_own_token(void **state)
     assert_named("app", "10.0.0.1");
     ADD("new", "app", "10.0.0.3", .token = "host-group.2");
     assert_named("app", "10.0.0.3");
-    assert_string_equal(reverse("10.0.0.1"), "old.web.test.");
+    assert_string_equal(reverse("10.0.0.1"), "");
 }
 
 static void drained_host_yields_to_the_next_machine_at_its_address(void **state)
@@ -208,11 +209,11 @@ static void client_cannot_name_the_address_of_another_host(void **state)
     ADD("late", "late", "10.0.0.2", .from = "10.6.6.6");
     assert_named("second", "10.0.0.2");
     ADD("late", "late", "172.17.0.2", .from = "10.6.6.6", .at = "10.6.6.6");
-    assert_string_equal(reverse("172.17.0.2"), "b.web.test.");
+    assert_string_equal(reverse("172.17.0.2"), "");
 
     dns_fixture_add(&f, "web", &(struct test_instance){.id = "plain", .address = "10.0.0.3"});
     ADD("late", "late", "10.0.0.3", .from = "10.6.6.6", .at = "10.6.6.6");
-    assert_string_equal(reverse("10.0.0.3"), "plain.web.test.");
+    assert_string_equal(reverse("10.0.0.3"), "");
 }
 
 static void only_its_own_host_has_the_name_and_address_of_a_server(void **state)
@@ -220,7 +221,7 @@ static void only_its_own_host_has_the_name_and_address_of_a_server(void **state)
     join_cluster(FEATURE_LEVEL_2_0);
     ADD("a", "NORTH", "10.6.6.6");
     ADD("b", "evil", "10.0.9.1", .from = "10.6.6.7", .at = "10.6.6.7");
-    assert_string_equal(reverse("10.6.6.6"), "a.web.test.");
+    assert_string_equal(reverse("10.6.6.6"), "");
     assert_string_equal(reverse("10.0.9.1"), "");
     ADD("c", "north", "10.0.9.1", .from = "north");
     assert_named("north", "10.0.9.1");
@@ -237,7 +238,7 @@ static void service_called_node_keeps_its_names(void **state)
     for (size_t k = 0; k < ARRAY_LEN(rivals); k++) {
         dns_fixture_add(&f, "node", &rivals[k]);
         assert_string_equal(answers("app.node.test", DNS_A), "10.0.0.9");
-        assert_string_equal(reverse("10.0.0.1"), "a.web.test.");
+        assert_string_equal(reverse("10.0.0.1"), "");
         dns_fixture_remove(&f, "node", rivals[k].id);
         assert_named("app", "10.0.0.1");
         assert_string_equal(answers("node.test", DNS_A), "10.0.0.8");
@@ -264,9 +265,40 @@ static void zone_files_come_first(void **state)
         .zones = {"two.node A 192.0.2.2\n", "1.0.0 PTR site.example.\n* PTR any.example.\n"}};
     dns_fixture_configure(&f, &o);
     assert_string_equal(reverse("10.0.0.1"), "site.example.");
-    assert_string_equal(reverse("10.0.0.2"), "b.web.test.");
+    assert_string_equal(reverse("10.0.0.2"), "");
     assert_named("three", "10.1.0.3");
     assert_string_equal(reverse("10.1.0.4"), "any.example.");
+}
+
+static void reverse_zone_alone_has_no_targets(void **state)
+{
+    ADD("a", "app", "10.0.0.1");
+    dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"10.in-addr.arpa"}});
+    assert_string_equal(reverse("10.0.0.1"), "");
+}
+
+static void only_reverse_names_out_of_zone_go_to_the_forwarder(void **state)
+{
+    dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"t", "10.in-addr.arpa"}});
+    ADD("a", "one", "10.0.0.1");
+    ADD("b", "two", "192.0.2.1", .at = "192.0.2.2");
+    static const struct {
+        const char *name;
+        uint16_t type;
+        const char *start;
+    } cases[] = {
+        {"1.0.0.10.in-addr.arpa", DNS_PTR, "NOERROR aa ra\nan"},
+        {"1.0.0.10.in-addr.arpa", DNS_TXT, "NOERROR aa ra\nns"},
+        {"web.t", DNS_PTR, "NOERROR aa ra\nns"},
+        {"1.2.0.192.in-addr.arpa", DNS_PTR, "forward partial ra\n"},
+        {"1.2.0.192.in-addr.arpa", DNS_TXT, "forward partial ra\n"},
+        {"2.2.0.192.in-addr.arpa", DNS_PTR, "forward ra\n"},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const struct exchange x = {.query = {.name = cases[i].name, .type = cases[i].type},
+                                   .out_of_zone = OUT_OF_ZONE_FORWARDED};
+        assert_memory_equal(exchange_run(&f, &x).text, cases[i].start, strlen(cases[i].start));
+    }
 }
 
 static void reverse_names_and_ranks_wait_for_all_nodes(void **state)
@@ -276,11 +308,11 @@ static void reverse_names_and_ranks_wait_for_all_nodes(void **state)
     ADD("b", "app", "10.0.0.2");
     assert_null(attribute_text(registry_find(f.registry, "web", "b")->spec, ATTRIBUTE_HOST_RANK));
     assert_string_equal(answers("app.node.test", DNS_A), "10.0.0.1");
-    assert_string_equal(reverse("10.0.0.1"), "a.web.test.");
+    assert_string_equal(reverse("10.0.0.1"), "");
     nodes.feature_level = FEATURE_LEVEL_2_0;
     assert_named("app", "10.0.0.1");
     nodes.feature_level = FEATURE_LEVEL_1_2;
-    assert_string_equal(reverse("10.0.0.1"), "a.web.test.");
+    assert_string_equal(reverse("10.0.0.1"), "");
 }
 
 static const char *const few_names[] = {"a", "b", "c"};
@@ -373,7 +405,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(name_lasts_as_long_as_any_instance),
         TEST(unusual_names_and_addresses),
-        TEST(container_keeps_its_reverse_name),
+        TEST(container_has_no_reverse_name),
         TEST(hosts_behind_one_address_have_their_own_names),
         TEST(name_in_use_passes_on_only_when_it_is_free),
         TEST(dead_host_yields_only_to_its_own_token),
@@ -383,6 +415,8 @@ int main(void)
         TEST(service_called_node_keeps_its_names),
         TEST(host_precedes_a_service_only_in_a_domain_for_hosts),
         TEST(zone_files_come_first),
+        TEST(reverse_zone_alone_has_no_targets),
+        TEST(only_reverse_names_out_of_zone_go_to_the_forwarder),
         TEST(reverse_names_and_ranks_wait_for_all_nodes),
         TEST(order_of_loading_does_not_matter),
         TEST(work_per_host_does_not_grow_with_the_fleet),

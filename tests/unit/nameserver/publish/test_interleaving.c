@@ -40,7 +40,6 @@ static const struct {
     {"v1.blue.web.service.local", DNS_A},  {"_web._tcp.service.local", DNS_SRV},
     {"_web._blue.service.local", DNS_SRV}, {"_http._tcp.web.service.local", DNS_SRV},
     {"alias.service.local", DNS_A},        {"web.corp.example", DNS_A},
-    {"1.0.0.10.in-addr.arpa", DNS_PTR},
 };
 
 static struct dns_fixture f;

@@ -324,7 +324,6 @@ static void test_shortened_lease_lowers_ttl_at_once(void **state)
         dns_fixture_flush(&f);
         for (unsigned k = 0; k < 3; k++)
             assert_int_equal(ttl(names[k], DNS_A), ttl_s);
-        assert_int_equal(ttl("1.0.0.10.in-addr.arpa", DNS_PTR), ttl_s);
         registry_shorten(f.registry, "web", "a", 3000, f.now_ms, &f.effects);
         dns_fixture_event(&f, &(struct event){.type = EVENT_TIME});
     }

@@ -81,7 +81,6 @@ static void *read_all(void *arg)
         r->n_errors += !check_query(r, "stable.web.service.local", DNS_A, 1);
         r->n_errors += !check_query(r, "_web._blue.service.local", DNS_SRV, 1);
         r->n_errors += !check_query(r, "alias.service.local", DNS_AAAA, 2);
-        r->n_errors += !check_query(r, "1.0.1.10.in-addr.arpa", DNS_PTR, 1);
         r->n_errors += !check_query(r, "covered.service.local", DNS_A, 1);
         r->n_errors += !check_query(r, "n1.web.service.local", DNS_TXT, 0);
         r->n_errors += !check_query(r, "nowhere.service.local", DNS_A, 0);

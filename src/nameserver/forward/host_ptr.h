@@ -1,7 +1,7 @@
-/* The reverse names of instances, as a local resolver finds them. The default upstreams name an address if they can.
+/* The reverse names of hosts, as a local resolver finds them. The default upstreams name an address if they can.
  * For a private address that they do not name, chase.c then asks the servers of the live routes. */
-#ifndef NAMESERVER_FORWARD_INSTANCE_PTR_H
-#define NAMESERVER_FORWARD_INSTANCE_PTR_H
+#ifndef NAMESERVER_FORWARD_HOST_PTR_H
+#define NAMESERVER_FORWARD_HOST_PTR_H
 
 #include "nameserver/forward/state.h"
 
@@ -10,9 +10,9 @@
 bool forward_ptr_is_missing(const struct forward *f, const struct forward_query *q, const uint8_t *packet, size_t len);
 /* Returns true if the response begins with a PTR record whose target is in a live domain. A server can also return a
  * name from its own upstreams, which may differ from this host's. */
-bool forward_ptr_is_instance(const struct forward *f, const struct forward_query *q, const uint8_t *packet, size_t len);
-/* Turns REFUSED into NXDOMAIN if `inflight` asks for the name of an instance. That is how a server tells a client that
- * may not use forwarding that no instance has the address. */
+bool forward_ptr_is_host(const struct forward *f, const struct forward_query *q, const uint8_t *packet, size_t len);
+/* Turns REFUSED into NXDOMAIN if `inflight` asks for the name of a host. That is how a server tells a client that
+ * may not use forwarding that no host has the address. */
 void forward_ptr_convert_refusal(const struct forward *f, const struct forward_inflight *inflight, uint8_t *packet);
 
 #endif

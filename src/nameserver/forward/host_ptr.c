@@ -1,4 +1,4 @@
-#include "nameserver/forward/instance_ptr.h"
+#include "nameserver/forward/host_ptr.h"
 
 #include "dns/reverse.h"
 #include "nameserver/forward/special.h"
@@ -18,7 +18,7 @@ bool forward_ptr_is_missing(const struct forward *f, const struct forward_query 
 {
     if (f->live_route == NULL || forward_query_type(q) != DNS_PTR)
         return false;
-    if (f->options.has_several_sources) /* An instance's name would race with the site's from another source. */
+    if (f->options.has_several_sources) /* A host's name would race with the site's from another source. */
         return false;
     if (!forward_is_conclusive(packet) || forward_is_truncated(packet) || dns_answer_count(packet) > 0)
         return false;
@@ -27,7 +27,7 @@ bool forward_ptr_is_missing(const struct forward *f, const struct forward_query 
     return is_for_private_address(q) && forward_route_is_root(forward_route_of(f, q));
 }
 
-bool forward_ptr_is_instance(const struct forward *f, const struct forward_query *q, const uint8_t *packet, size_t len)
+bool forward_ptr_is_host(const struct forward *f, const struct forward_query *q, const uint8_t *packet, size_t len)
 {
     struct dns_records r = {.packet = packet, .len = len, .at = q->end};
     struct dns_name target;
