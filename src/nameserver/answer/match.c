@@ -137,17 +137,28 @@ static bool is_known_service(const struct response *resp, size_t apex_at, const 
     return failed != NULL && id_filter_has(failed, id_filter_hash(label, len, resp->reader->db->key));
 }
 
+/* Returns true if the name in resp->q is a service's name followed by a search domain, and its ancestor at offset `at`
+ * is at or above that domain. */
+static bool is_search_suffix(const struct response *resp, size_t at)
+{
+    const struct parsed_query *q = resp->q;
+    return q->name_len - at <= search_suffix_len(&resp->snapshot->private_domains, q->exact, q->name_len);
+}
+
 /* Sets m->node to the wildcard beside the missing name at m->at, if any (RFC 4592 section 3.3.1). No wildcard covers
- * the names of a known service. If it covers a name that a service could own, sets m->is_unknown_service. */
+ * the names of a known service, or a service's name followed by a search domain. If it covers a name that a service
+ * could own, sets m->is_unknown_service. */
 static void match_wildcard(const struct response *resp, const struct snapshot_domain *d, struct name_match *m)
 {
+    size_t parent_at = m->at + 1 + resp->q->exact[m->at];
     if (m->at != 0) {
         const struct answer_node *encloser = match_instance(resp, d, m->at, &m->member);
         if (encloser != NULL) /* The name exists outside the table, and has no wildcard below it. */
             return;
+        if (is_search_suffix(resp, parent_at))
+            return;
     }
 
-    size_t parent_at = m->at + 1 + resp->q->exact[m->at];
     m->node = find_child(resp, "*", 1, parent_at);
     if (m->node == NULL)
         return;

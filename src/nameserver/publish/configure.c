@@ -46,6 +46,7 @@ static void fill_snapshot(struct publisher *p, const struct publish_options *o, 
         d->failover = (struct failover_list){.ttl_s = o->ttl_s, .apex_len = d->apex.len};
         memcpy(d->failover.clusters, o->failover, sizeof(o->failover));
         dns_name_text(d->apex.wire, d->text);
+        private_domains_add(&snap->private_domains, &d->apex);
     }
     for (size_t i = 0; i < o->n_clusters; i++)
         snap->domains[o->n_domains + i].apex = o->clusters[i];

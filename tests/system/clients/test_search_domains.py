@@ -73,23 +73,36 @@ def start_backends(site):
     wait_until(lambda: site.host.run(f"ss -Hltn sport = {GRPC_PORT}").count("\n") == 3)
 
 
+def reached(site, name, prefix=""):
+    """Returns where getent, glibc, musl and gRPC go."""
+    glibc, musl = site.look_up(name, prefix)
+    getent = site.host.attempt(f"{prefix} getent hosts {name}").stdout.split()[:1]
+    grpc = site.host.attempt(f"GRPC_DNS_RESOLVER=ares {prefix} /usr/bin/python3 /etc/client.py {name}").stdout
+    return getent, list(glibc), list(musl), grpc.split()
+
+
+@pytest.mark.ipv6
+def test_wildcard_in_a_zone_of_the_server_takes_no_clients(site, tmp_path):
+    (tmp_path / "corp").write_text(f"$TTL 60\n* A {WILDCARD}\n")
+    site.start_server(f"[dns]\ndomain = service.local, corp.example\nzone_file = , {tmp_path}/corp\n")
+    site.server.call("REGISTER", "down", "10.99.0.82", 80, "TTL", 0, "CHECK", "ttl 1h")
+    connect(site, "server")
+    start_backends(site)
+    assert reached(site, WEB) == ([WEB_ADDRESS],) * 4
+    assert reached(site, DOWN) == ([],) * 4
+    assert reached(site, "shop.corp.example") == ([WILDCARD],) * 4
+
+
 @pytest.mark.ipv6
 @pytest.mark.parametrize("way", ["server", "resolver", "resolved", "container", "relay"])
 def test_clients_reach_the_service_or_nothing(site, way):
-    def reached(name):
-        """Returns where getent, glibc, musl and gRPC go."""
-        glibc, musl = site.look_up(name, prefix)
-        getent = site.host.attempt(f"{prefix} getent hosts {name}").stdout.split()[:1]
-        grpc = site.host.attempt(f"GRPC_DNS_RESOLVER=ares {prefix} /usr/bin/python3 /etc/client.py {name}").stdout
-        return getent, list(glibc), list(musl), grpc.split()
-
     site.server.call("REGISTER", "down", "10.99.0.82", 80, "TTL", 0, "CHECK", "ttl 1h")
     prefix = connect(site, way)
     start_backends(site)
     for record in f"A {WILDCARD}", f"AAAA {WILDCARD_V6}", None:
         set_wildcard(site, record)
-        assert reached(WEB) == ([WEB_ADDRESS],) * 4
-        assert reached(DOWN) == ([],) * 4
+        assert reached(site, WEB, prefix) == ([WEB_ADDRESS],) * 4
+        assert reached(site, DOWN, prefix) == ([],) * 4
     for address in ROUTER, OPEN_DNS:
         assert not [name for name in site.name_servers[address].names() if ".service.local." in name.lower()]
 

@@ -14,6 +14,7 @@
 #include "nameserver/answer/db/table.h"
 #include "base/rcu.h"
 #include "base/rng.h"
+#include "dns/search_suffix.h"
 
 #define SOA_NUMBERS_LEN 20 /* The serial and the four timers that end an SOA record. */
 #define SOA_MAX         (RR_FIXED + 2 * DNS_NAME_MAX + SOA_NUMBERS_LEN)
@@ -56,6 +57,7 @@ struct snapshot {
     bool has_supplements;
     bool has_failover; /* At least one service has cross-cluster failover configured. */
     size_t n_domains, n_clusters;
+    struct private_domains private_domains;
     /* n_domains local domains, followed by n_clusters remote cluster subdomains, of which only the apex is set. */
     struct snapshot_domain domains[];
 };

@@ -99,6 +99,22 @@ def test_instance_name_blocks_a_wildcard_whether_cached_or_not(daemon):
         assert resolve(daemon, "other.down") == ["192.0.2.2"]
 
 
+def test_wildcard_skips_a_service_name_followed_by_a_search_domain(server):
+    wildcard = "$TTL 60\n* A 192.0.2.1\n"
+    corp = wildcard + "*.lab CNAME www\n*.service.local.real A 192.0.2.1\nfixed.service.local.few A 192.0.2.1\n"
+    s = server(files={"corp": corp, "any": wildcard}, options={
+        "dns.domain": "service.local, corp.example, service.local.test, service.consul, svc.example",
+        "dns.zone_file": "{directory}/any, {directory}/corp, {directory}/any,,"})
+    for name in ("WEB.Service.Local.corp.example", "blue.web.service.consul.corp.example",
+                 "web.service.local.lab.corp.example", "web.service.local.other.corp.example",
+                 "web.service.local.service.local", "web.service.local.service.local.test"):
+        assert s.dns.rcode(name) == "NXDOMAIN", name
+    for name in ("www", "a.b.c", "nas.local", "service.local", "a.myservice.local", "web.svc.example", "www.lab",
+                 "web.service.local.real", "fixed.service.local.few"):
+        assert s.query_records(f"{name}.corp.example") == ["192.0.2.1"], name
+    assert s.query_records("www.service.local.test") == ["192.0.2.1"]
+
+
 def test_reverse_wildcard_covers_the_neighbours_of_a_host(daemon):
     daemon.register_host("app1", "10.0.0.1")
     assert resolve(daemon, "1.0.0.10.in-addr.arpa", "PTR") == ["app1.node.service.local."]
