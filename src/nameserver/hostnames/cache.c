@@ -37,6 +37,7 @@ struct host {
     size_t n_subscribers;
     uint32_t backoff_ms; /* Current retry delay, or 0 if the latest lookup did not fail. */
     bool is_running, is_notifying, is_idle, is_urgent;
+    bool is_fallback; /* The addresses are the fallback of the latest lookup, so they are never kept as stale. */
     char reason[HOST_CACHE_REASON_MAX];
     char name[]; /* The host name in lower case. */
 };
@@ -353,14 +354,12 @@ static bool store_local_name(struct host *host, const struct dns_name *name)
     return true;
 }
 
-/* Stores a lookup result and computes the time of the next lookup. Returns true if the addresses or the local name have
- * changed. If the query for an address family was inconclusive, its recent addresses are kept. */
-static bool store_result(struct host *host, const struct host_answer *a, uint64_t now_ms)
+/* Computes the time of the next lookup, and records the reason of a failure. */
+static void schedule_lookup(struct host *host, const struct host_answer *a, uint64_t now_ms)
 {
-    struct host_addresses before = host->addresses;
-    if (host_addresses_has_any(&a->addresses) || a->local_name.len > 0) {
+    if (host->is_fallback || host_addresses_has_any(&a->addresses) || a->local_name.len > 0) {
         host->backoff_ms = 0;
-        host->timer.deadline_ms = now_ms + clamp_ttl_ms(a->ttl_s);
+        host->timer.deadline_ms = now_ms + (host->is_fallback ? HOST_CACHE_TTL_MIN_MS : clamp_ttl_ms(a->ttl_s));
         host->reason[0] = '\0';
     } else {
         host->backoff_ms = backoff_double(host->backoff_ms, HOST_CACHE_TTL_MIN_MS, HOST_CACHE_BACKOFF_MAX_MS);
@@ -369,20 +368,30 @@ static bool store_result(struct host *host, const struct host_answer *a, uint64_
     }
     if (a->is_from_cluster)
         host->timer.deadline_ms = now_ms + HOST_CACHE_CLUSTER_MS;
+}
 
+/* Stores a lookup result. Returns true if the addresses or the local name have changed. If the query for an address
+ * family was inconclusive, its recent addresses are kept. */
+static bool store_result(struct host *host, const struct host_answer *a, uint64_t now_ms)
+{
+    struct host_addresses before = host->addresses;
     host->addresses = a->addresses;
-    bool keep_v4 = keep_stale(&host->v4_ms, a->is_v4_unknown, now_ms);
-    bool keep_v6 = keep_stale(&host->v6_ms, a->is_v6_unknown, now_ms);
+    bool keep_v4 = keep_stale(&host->v4_ms, a->is_v4_unknown, now_ms) && !host->is_fallback;
+    bool keep_v6 = keep_stale(&host->v6_ms, a->is_v6_unknown, now_ms) && !host->is_fallback;
     for (size_t i = 0; keep_v4 && i < before.n_v4; i++)
         host_addresses_add(&host->addresses, false, before.v4[i]);
     for (size_t i = 0; keep_v6 && i < before.n_v6; i++)
         host_addresses_add(&host->addresses, true, before.v6[i]);
 
-    bool is_changed = memcmp(&host->addresses, &before, sizeof(before)) != 0;
-    if (keep_v4 && keep_v6)
-        return is_changed;
-    bool has_new_local_name = store_local_name(host, &a->local_name);
-    return is_changed || has_new_local_name;
+    bool has_new_local_name = false;
+    if (!keep_v4 || !keep_v6)
+        has_new_local_name = store_local_name(host, &a->local_name);
+
+    bool is_resolved = host_addresses_has_any(&host->addresses) || host->local_name != NULL;
+    host->is_fallback = !is_resolved && host_addresses_has_any(&a->fallback);
+    if (host->is_fallback)
+        host->addresses = a->fallback;
+    return has_new_local_name || memcmp(&host->addresses, &before, sizeof(before)) != 0;
 }
 
 /* Updates the statistics after a lookup. Only hosts with subscribers count as failing names. */
@@ -403,6 +412,7 @@ enum host_transition host_cache_done(struct host_cache *cache, struct host *host
 {
     bool was_failing = is_failing(host);
     bool is_changed = store_result(host, a, now_ms);
+    schedule_lookup(host, a, now_ms);
     enum host_transition transition = HOST_UNCHANGED;
     if (is_failing(host) != was_failing)
         transition = was_failing ? HOST_RECOVERED : HOST_STARTED_FAILING;

@@ -81,6 +81,7 @@ const char *host_cache_name(const struct host *host);
 
 struct host_answer {
     struct host_addresses addresses; /* Empty if the lookup failed. */
+    struct host_addresses fallback;  /* Used, as a success, if the host has no other addresses, not even stale ones. */
     struct dns_name local_name;      /* Replaces the addresses unless its length is 0; see host_cache_local_name. */
     uint32_t ttl_s;
     bool is_v4_unknown, is_v6_unknown; /* The A or AAAA query got no definite response (timeout or server error). */

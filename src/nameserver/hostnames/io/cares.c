@@ -11,10 +11,14 @@
 
 #define CARES_NO_DEPRECATED /* c-ares 1.18 lacks the replacements for the calls that 1.28 deprecates. */
 #include <ares.h>
+#include <arpa/inet.h>
+#include <limits.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
+#include <unistd.h>
 
 #include "base/io/clock.h"
 #include "base/io/timer.h"
@@ -315,21 +319,51 @@ static void deliver_results(struct resolver *r)
 
 /* ── lookups ── */
 
-/* Adds the name's addresses in the hosts file to lookup->answer, and returns true if there are any. They then count as
- * complete, as they do for other programs. Their TTL is 0, which the cache raises to its minimum. */
+/* Returns true if the first label of `name` is that of this host's name. */
+static bool is_named_like_this_host(const char *name)
+{
+    char own[HOST_NAME_MAX + 1];
+    size_t len = strcspn(name, ".");
+    return gethostname(own, sizeof(own)) == 0 && strcspn(own, ".") == len && strncasecmp(name, own, len) == 0;
+}
+
+/* Returns true if an entry of the hosts file gives this host's full name a loopback address, which other hosts cannot
+ * use. Debian reserves 127.0.1.1 for that. Any other loopback entry is the operator's choice. */
+static bool is_placeholder(const char *name, const char *address)
+{
+    if (strchr(name, '.') == NULL || host_is_loopback(name))
+        return false;
+    return strcmp(address, "127.0.1.1") == 0 || (host_is_loopback(address) && is_named_like_this_host(name));
+}
+
+/* Puts the name's addresses in the hosts file into lookup->answer, and returns true if they make it complete, as they
+ * do for other programs. Their TTL is 0, which the cache raises to its minimum. A placeholder is only the fallback. */
 static bool read_hosts_file(struct lookup *lookup, ares_channel ares)
 {
     static const int families[] = {AF_INET, AF_INET6};
+    const char *name = host_cache_name(lookup->host);
+    struct host_addresses listed = {0};
+    char first[IP_ADDRESS_TEXT_MAX] = "";
     struct hostent *found;
     for (int i = 0; i < 2; i++) {
-        if (ares_gethostbyname_file(ares, host_cache_name(lookup->host), families[i], &found) != ARES_SUCCESS)
+        if (ares_gethostbyname_file(ares, name, families[i], &found) != ARES_SUCCESS)
             continue;
+        if (first[0] == '\0' && found->h_addr_list[0] != NULL)
+            inet_ntop(families[i], found->h_addr_list[0], first, sizeof(first));
         for (char **at = found->h_addr_list; *at != NULL; at++)
-            host_addresses_add(&lookup->answer.addresses, families[i] == AF_INET6, (const uint8_t *)*at);
-        lookup->answer.ttl_s = 0;
+            host_addresses_add(&listed, families[i] == AF_INET6, (const uint8_t *)*at);
         ares_free_hostent(found);
     }
-    return host_addresses_has_any(&lookup->answer.addresses);
+    if (!host_addresses_has_any(&listed))
+        return false;
+
+    if (is_placeholder(name, first)) {
+        lookup->answer.fallback = listed;
+        return false;
+    }
+    lookup->answer.addresses = listed;
+    lookup->answer.ttl_s = 0;
+    return true;
 }
 
 /* Returns true if the channel has servers. Without any, c-ares 1.18 leaks memory on every query. */
@@ -358,7 +392,7 @@ static bool may_ask(const struct lookup *lookup, const char *name)
     return dns_name_parse(name, &wire, NULL) == 0 && response_source_is_trusted(&source, &wire);
 }
 
-/* Sends the A and AAAA queries for a host. Completes the lookup without them if the hosts file lists the name or no
+/* Sends the A and AAAA queries for a host. Completes the lookup without them if the hosts file decides or no
  * upstream is available; deliver_results reports it later. */
 static void start_lookup(struct resolver *r, struct host *host)
 {

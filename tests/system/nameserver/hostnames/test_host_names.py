@@ -1,5 +1,6 @@
 """Instances registered by host name: the server resolves the name and serves its addresses."""
 
+import contextlib
 import json
 import os
 import struct
@@ -11,9 +12,10 @@ import dns.rdatatype
 import dns.rrset
 import pytest
 
+import hosts
 from http_client import http_request
 from http_target import HttpTarget
-from upstream import Upstream, failed
+from upstream import Upstream, failed, found
 from waiting import wait_until
 
 
@@ -118,6 +120,44 @@ def test_server_never_queries_itself(server):
     s.call("REGISTER", "db", "db.example", 5432)
     wait_until(lambda: listed(s, "db")["unresolved"], what="the failure is reported")
     assert s.call("INFO", "dns")["queries"] == queries
+
+
+HOSTS_FILE = """127.0.0.1 localhost
+127.0.1.1 debian.example debian
+127.0.0.2 own.example
+127.0.0.3 tunnel.example
+10.1.0.9 own.lan.example
+"""
+
+
+@pytest.fixture
+def server_with_hosts_file(server, tmp_path):
+    """Starts a server on a host that is called `own`."""
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    (tmp_path / "hosts").write_text(HOSTS_FILE)
+    mount = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(tmp_path / "hosts")]
+    return lambda upstreams: server(options={"forward.upstreams": upstreams}, through=hosts.named("own") + mount)
+
+
+def test_own_full_name_gets_the_address_in_dns(server_with_hosts_file):
+    expected = {"debian.example": "10.1.0.1", "own.example": "10.1.0.1", "debian": "127.0.1.1",
+                "tunnel.example": "127.0.0.3", "own.lan.example": "10.1.0.9"}
+    with Upstream(lambda query: found(query, "10.1.0.1")) as u:
+        s = server_with_hosts_file(u.address)
+        for n, (name, address) in enumerate(expected.items()):
+            s.call("REGISTER", f"s{n}", name, 80)
+            wait_for(s, f"s{n}", address)
+
+
+@pytest.mark.parametrize("outcome", ["NXDOMAIN", "NOERROR", "SERVFAIL", "REFUSED", "no server"])
+def test_own_full_name_keeps_its_entry_if_dns_has_no_address(server_with_hosts_file, outcome):
+    with contextlib.ExitStack() as stack:
+        upstream = "127.0.0.1:9" if outcome == "no server" else stack.enter_context(Upstream(failed(outcome))).address
+        s = server_with_hosts_file(upstream)
+        s.call("REGISTER", "web", "debian.example", 80)
+        wait_for(s, "web", "127.0.1.1")
+        assert not listed(s, "web").get("unresolved") and s.call("INFO", "hosts")["names_unresolved"] == 0
 
 
 def test_checks_use_the_resolved_address(server, monkeypatch):

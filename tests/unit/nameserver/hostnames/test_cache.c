@@ -81,6 +81,40 @@ static void test_subscribers_share_one_lookup(void **state)
     host_cache_free(h);
 }
 
+/* Completes the next lookup with the fallback 127.0.1.1. Returns the first byte of the only IPv4 address, or 0. */
+static uint8_t answer_with_fallback(struct subscriber *u, struct host_answer a, uint64_t *now_ms)
+{
+    *now_ms += HOST_CACHE_BACKOFF_MAX_MS;
+    host_addresses_add(&a.fallback, false, (const uint8_t[]){127, 0, 1, 1});
+    host_cache_done(u->cache, expect_due(u->cache, *now_ms, "own.example"), &a, *now_ms);
+    const struct host_addresses *result = host_cache_addresses(&u->f);
+    assert_in_range(result->n_v4, 0, 1);
+    return result->n_v4 > 0 ? result->v4[0][0] : 0;
+}
+
+static void test_fallback_applies_only_without_other_addresses(void **state)
+{
+    struct host_cache *h = make_cache();
+    struct subscriber u = {0};
+    uint64_t now_ms = T0;
+    subscribe(h, &u, "own.example", now_ms);
+    assert_int_equal(answer_with_fallback(&u, no_response, &now_ms), 127);
+    assert_string_equal(host_cache_error(&u.f), "");
+    assert_int_equal(answer_with_fallback(&u, make_result(30, 1), &now_ms), 10);
+    assert_int_equal(answer_with_fallback(&u, no_response, &now_ms), 10);
+    now_ms += HOST_CACHE_STALE_MS;
+    assert_int_equal(answer_with_fallback(&u, no_response, &now_ms), 127);
+
+    struct host_answer denied = nxdomain;
+    denied.ttl_s = UINT32_MAX;
+    assert_int_equal(answer_with_fallback(&u, make_result(30, 1), &now_ms), 10);
+    assert_int_equal(answer_with_fallback(&u, denied, &now_ms), 127);
+
+    const struct host_answer only_v6 = {.addresses = {.n_v6 = 1, .v6 = {{0xfd, 1}}}, .is_v4_unknown = true};
+    assert_int_equal(answer_with_fallback(&u, only_v6, &now_ms), 0);
+    host_cache_free(h);
+}
+
 static void test_refresh_follows_ttl(void **state)
 {
     struct host_cache *h = make_cache();
@@ -345,6 +379,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_subscribers_share_one_lookup),
+        cmocka_unit_test(test_fallback_applies_only_without_other_addresses),
         cmocka_unit_test(test_refresh_follows_ttl),
         cmocka_unit_test(test_failure_keeps_addresses_and_backs_off),
         cmocka_unit_test(test_failed_family_keeps_its_addresses),
