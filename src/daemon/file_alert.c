@@ -45,8 +45,18 @@ static void judge(struct server *s)
 
 static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
+    struct server *s = CONTAINER_OF(timer, struct server, file_alert.timer);
     uint64_t start_ms = clock_mono_ms();
-    judge(CONTAINER_OF(timer, struct server, file_alert.timer));
+    judge(s);
+
+    /* Not at startup, because the agent starts after the server. */
+    const char *unserved_file = modules_status(&s->modules).unserved_file;
+    if (s->file_alert.reason.code == 0 && unserved_file != NULL)
+        err_set(&s->file_alert.reason, ERR_BADARG,
+                "%.120s has a script check, but no agent on the server's host serves it; run there: "
+                "sudo systemctl enable --now rollcall-agent",
+                unserved_file);
+
     uint64_t pause_ms = (clock_mono_ms() - start_ms) * PAUSE_FACTOR;
     timer_restart_from_now(loop, timer, MAX(pause_ms, INVALID_FILE_WAIT_MS));
 }
@@ -60,12 +70,16 @@ void file_alert_start(struct server *s)
 void file_alert_self_check(struct server *s)
 {
     struct file_alert *a = &s->file_alert;
-    if (!a->has_failed_reload && modules_status(&s->modules).invalid_file == NULL) {
+    const struct module_status status = modules_status(&s->modules);
+    if (!a->has_failed_reload && status.invalid_file == NULL && status.unserved_file == NULL) {
         a->reason.code = 0;
         ev_timer_stop(s->loop, &a->timer);
     } else if (!ev_is_active(&a->timer)) {
         timer_restart_from_now(s->loop, &a->timer, INVALID_FILE_WAIT_MS);
     }
+
+    if (a->reason.code == 0 && status.unserved_file != NULL)
+        return; /* During the wait, an alert from before a restart must not count as resolved. */
 
     const struct condition c = {.subject = "configuration",
                                 .severity = SEVERITY_WARNING,

@@ -18,7 +18,7 @@ struct file_alert {
 
 /* Call once the service files have been read. One that is invalid then raises the alert without a delay. */
 void file_alert_start(struct server *s);
-/* Raises the alert if a file has been invalid for some seconds, and resolves it once all are valid. */
+/* Raises the alert if a file has been invalid or has lacked its agent for some seconds. Resolves it once none does. */
 void file_alert_self_check(struct server *s);
 
 #endif

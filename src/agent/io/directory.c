@@ -2,7 +2,7 @@
  * inventory. A problem with a file is logged when it appears or changes.
  *
  * A file that the server on this host loads too is left to it. Files are compared by their inodes, so paths and links
- * do not matter. The server ignores a file with commands, which is therefore always the agent's. */
+ * do not matter. The server runs no commands, so a file that has any is always the agent's. */
 #include "agent/io/directory.h"
 
 #include <errno.h>
@@ -300,7 +300,7 @@ static int on_file(void *arg, const struct services_file *f)
     return 0;
 }
 
-/* The server also ignores a file for commands that the agent has refused, whether they are in it or in another file. */
+/* The server also drops a file for commands that the agent has refused, whether they are in it or in another file. */
 static bool is_left_to_server(const struct directory *d, const struct agent_file *file)
 {
     struct agent_file *const *refusals = (const void *)d->refusals.data;

@@ -97,9 +97,21 @@ static void test_own_files(struct doctor *d)
         passes(d, "the agent", TEST_AGENT ONLY_ERRORS);
 }
 
+static void check_unserved_file(struct doctor *d)
+{
+    char path[PATH_MAX];
+    doctor_info(d, "service_file_unserved", path, sizeof(path));
+    if (path[0] == '\0')
+        return;
+    buf_puts(&d->advice, "On the server's host, run: sudo systemctl enable --now rollcall-agent\n"
+                         "If the agent is running there, see: sudo journalctl -u rollcall-agent -n 20\n");
+    doctor_report(d, DOCTOR_ERROR, "%s has a script check, but no agent on the server's host serves it", path);
+}
+
 void doctor_files(struct doctor *d)
 {
     if (d->root[0] == '\0')
         test_own_files(d);
+    check_unserved_file(d);
     doctor_repeat_alerts(d, "configuration");
 }

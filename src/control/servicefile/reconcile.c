@@ -21,6 +21,7 @@ struct static_file {
     size_t n_rejected;           /* instances that could not be added to the registry */
     unsigned error_line;         /* of the error behind is_bad or n_rejected, or 0 if it has none */
     bool is_deleted;             /* the file was deleted, but applied rows may still point to it */
+    bool is_taken_over;          /* the file has commands, and the agent has registered all of its instances */
 };
 
 /* An instance and the file that defines it. A row in the applied list holds its own reference to item.spec. */
@@ -29,6 +30,7 @@ struct static_row {
     struct static_file *file;
     const struct static_row *successor; /* in an applied row: the planned row for the same instance, or NULL */
     bool is_done;                       /* a planned row is in the registry, or an applied row no longer is */
+    bool is_released;                   /* in an applied row: the agent has replaced it */
 };
 
 /* Each pass visits either the planned or the applied rows. PASS_ORPHANS removes the instances that still belong to a
@@ -161,6 +163,11 @@ static size_t count_defined(const struct static_file *f)
     return f->content.commands == NULL ? f->content.n : 0;
 }
 
+static bool needs_agent(const struct static_file *f)
+{
+    return f->content.commands != NULL && f->content.n > 0;
+}
+
 size_t static_set_n_defined(const struct static_set *p, const char *name)
 {
     const struct static_file *f = file_find(p, name);
@@ -174,7 +181,7 @@ bool static_set_has_effect(const struct static_set *p, const char *name)
     const struct static_file *f = file_find(p, name);
     if (f == NULL)
         return false;
-    return count_defined(f) > 0 || f->content.parts.loose_checks != NULL;
+    return f->content.n > 0 || f->content.parts.loose_checks != NULL;
 }
 
 void static_set_prune(struct static_set *p, bool (*exists)(void *arg, const char *name),
@@ -249,6 +256,50 @@ const char *static_set_first_bad(const struct static_set *p, unsigned *line)
     return NULL;
 }
 
+/* ── files with commands ── */
+
+static bool has_all_copies(const struct static_file *f, agent_copy_fn *find_copy, void *arg)
+{
+    for (size_t k = 0; k < f->content.n; k++)
+        if (find_copy(arg, &f->content.items[k]) == AGENT_COPY_NONE)
+            return false;
+    return true;
+}
+
+static bool awaits_agent(const struct static_row *row)
+{
+    return needs_agent(row->file) && !row->is_released;
+}
+
+bool static_set_hand_over(struct static_set *p, agent_copy_fn *find_copy, void *arg, const char **unserved)
+{
+    bool has_agent_file = false;
+    *unserved = NULL;
+    for (size_t i = 0; i < p->n_files; i++) {
+        struct static_file *f = p->files[i];
+        if (!needs_agent(f))
+            continue;
+        has_agent_file = true;
+        f->is_taken_over = has_all_copies(f, find_copy, arg);
+        if (!f->is_taken_over && *unserved == NULL)
+            *unserved = f->name;
+    }
+    if (!has_agent_file)
+        return false;
+
+    /* A copy is not served while it is starting. An instance without a copy may no longer be in the file. */
+    bool has_released = false;
+    for (size_t i = 0; i < p->n_rows; i++) {
+        struct static_row *row = &p->rows[i];
+        if (!awaits_agent(row))
+            continue;
+        enum agent_copy copy = find_copy(arg, &row->item);
+        row->is_released = copy == AGENT_COPY_CHECKED || (copy == AGENT_COPY_NONE && row->file->is_taken_over);
+        has_released |= row->is_released;
+    }
+    return has_released;
+}
+
 /* ── desired state ── */
 
 static int compare_rows(const void *a, const void *b)
@@ -257,6 +308,8 @@ static int compare_rows(const void *a, const void *b)
     int rc = service_file_compare(&x->item, &y->item);
     if (rc != 0)
         return rc;
+    if (needs_agent(x->file) != needs_agent(y->file)) /* An instance may have moved out of the agent's file. */
+        return needs_agent(x->file) ? 1 : -1;
     return strcmp(x->file->name, y->file->name);
 }
 
@@ -271,10 +324,10 @@ static void report_duplicate(const struct static_row *first, const struct static
     sink->report(sink->arg, e.text);
 }
 
-/* Sets p->planned to all defined instances, reporting and dropping duplicates. */
+/* Sets p->planned to the defined instances and those that await the agent. Reports and drops duplicates. */
 static void collect(struct static_set *p, const struct static_sink *sink)
 {
-    size_t total = 0, n = 0;
+    size_t total = p->n_rows, n = 0;
     for (size_t i = 0; i < p->n_files; i++)
         total += count_defined(p->files[i]);
     struct static_row *rows = xcalloc(total, sizeof(*rows));
@@ -284,15 +337,18 @@ static void collect(struct static_set *p, const struct static_sink *sink)
         for (size_t k = 0; k < count_defined(file); k++)
             rows[n++] = (struct static_row){.item = file->content.items[k], .file = file};
     }
+    for (size_t i = 0; i < p->n_rows; i++)
+        if (awaits_agent(&p->rows[i]))
+            rows[n++] = (struct static_row){.item = p->rows[i].item, .file = p->rows[i].file};
     qsort(rows, n, sizeof(*rows), compare_rows);
 
     size_t n_kept = 0;
     for (size_t i = 0; i < n; i++) {
-        if (n_kept > 0 && service_file_compare(&rows[n_kept - 1].item, &rows[i].item) == 0) {
+        if (n_kept == 0 || service_file_compare(&rows[n_kept - 1].item, &rows[i].item) != 0) {
+            rows[n_kept++] = rows[i];
+        } else if (!needs_agent(rows[i].file)) {
             reject_row(&rows[i]);
             report_duplicate(&rows[n_kept - 1], &rows[i], sink);
-        } else {
-            rows[n_kept++] = rows[i];
         }
     }
 

@@ -5,7 +5,10 @@
  *     static_set_plan  ──► static_set_step, repeatedly ──► static_set_finish          apply the differences
  *
  * If two files define the same instance, the first in name order wins. The other file counts as in error while the
- * conflict lasts, but its remaining instances apply. A file with commands is the agent's, and counts as empty. */
+ * conflict lasts, but its remaining instances apply.
+ *
+ * A file with commands is the agent's. Its applied instances stay as they are until static_set_hand_over releases
+ * them or another file defines them, and it gains none. */
 #ifndef CONTROL_SERVICEFILE_RECONCILE_H
 #define CONTROL_SERVICEFILE_RECONCILE_H
 
@@ -29,6 +32,10 @@ struct static_sink {
     void (*report)(void *arg, const char *text);
 };
 
+/* What the agent on this host has of a definition. */
+enum agent_copy { AGENT_COPY_NONE, AGENT_COPY_STARTING, AGENT_COPY_CHECKED };
+typedef enum agent_copy agent_copy_fn(void *arg, const struct service_file_item *item);
+
 struct static_counts {
     uint64_t files, files_bad; /* a bad file is unreadable or invalid, or was not fully applied */
     uint64_t instances;        /* static instances in the registry */
@@ -43,7 +50,7 @@ bool static_set_is_unchanged(const struct static_set *p, const char *name, uint6
 bool static_set_put(struct static_set *p, const char *name, uint64_t hash, struct service_file *content);
 /* Marks a file as unreadable or invalid, and keeps its last valid contents. `line` is that of the error, or 0. */
 void static_set_invalidate(struct static_set *p, const char *name, uint64_t hash, unsigned line);
-/* Returns the number of instances in the file's last valid contents. */
+/* Returns the number of instances in the file's last valid contents, or 0 if these have commands. */
 size_t static_set_n_defined(const struct static_set *p, const char *name);
 /* Returns whether the file's last valid contents have an instance, or a check for another file. */
 bool static_set_has_effect(const struct static_set *p, const char *name);
@@ -61,6 +68,10 @@ void static_set_plan(struct static_set *p, const struct static_sink *sink);
 bool static_set_step(struct static_set *p, const struct static_sink *sink);
 /* After the last step, records which instances have been applied, and frees the plan. */
 void static_set_finish(struct static_set *p);
+/* Compares the files that have commands with the agent's instances. Sets *unserved to the name of the first file that
+ * the agent has not registered in full, or to NULL. Returns true if it has released applied instances, which the next
+ * plan removes. */
+bool static_set_hand_over(struct static_set *p, agent_copy_fn *find_copy, void *arg, const char **unserved);
 /* Passes each applied instance to sink->add again, and ignores errors. */
 void static_set_repeat(const struct static_set *p, const struct static_sink *sink);
 void static_set_counts(const struct static_set *p, struct static_counts *out);

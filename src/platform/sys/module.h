@@ -100,14 +100,15 @@ struct module_settings {
 
 /* The combined state of all modules. A module may set a member, but never clears one. */
 struct module_status {
-    const char *not_ready;    /* static string that explains why responses may be out of date; NULL if ready */
-    const char *invalid_file; /* "PATH[:LINE]" of an error in a service file, or NULL; valid until the next event */
-    bool is_syncing;          /* The startup must wait for MODULE_SYNCED or MODULE_SYNC_OVERDUE. */
-    bool has_pending;         /* Requests are in progress, so the registry cannot be handed over. */
-    bool has_connections;     /* Clients are still connected after the registry was handed over. */
-    bool is_leaving;          /* etcd has not confirmed MODULE_FINISH or MODULE_LEAVE yet. */
-    bool is_reloading;        /* `reloaded` has started work that is not complete yet. */
-    bool has_stalled;         /* The view of etcd went stale during this iteration. */
+    const char *not_ready;     /* static string that explains why responses may be out of date; NULL if ready */
+    const char *invalid_file;  /* "PATH[:LINE]" of an error in a service file, or NULL; valid until the next event */
+    const char *unserved_file; /* likewise, the path of one that needs the agent, which has not registered it */
+    bool is_syncing;           /* The startup must wait for MODULE_SYNCED or MODULE_SYNC_OVERDUE. */
+    bool has_pending;          /* Requests are in progress, so the registry cannot be handed over. */
+    bool has_connections;      /* Clients are still connected after the registry was handed over. */
+    bool is_leaving;           /* etcd has not confirmed MODULE_FINISH or MODULE_LEAVE yet. */
+    bool is_reloading;         /* `reloaded` has started work that is not complete yet. */
+    bool has_stalled;          /* The view of etcd went stale during this iteration. */
 };
 
 /* Any callback may be NULL. One that fails returns ERR_* and may describe the error in `e`. */

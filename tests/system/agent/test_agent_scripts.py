@@ -42,7 +42,7 @@ def test_the_exit_status_decides_even_in_the_servers_directory(server, start_age
     put(public, "status", "0")
     put(files, "web.json", script(f"echo $ROLLCALL_SERVICE $ROLLCALL_PORT; exit $(cat {status})"))
     s = server(options={"registry.services_dir": files})
-    assert "the server ignores this file" in s.log()
+    assert "the server leaves this file to the agent" in s.log()
     start_agent(s)
     assert outputs(wait_states(s, "web", "passing")[0]) == ["exit 0: web 80"]
     for code, state in ("1", "warning"), ("2", "critical"), ("0", "passing"):

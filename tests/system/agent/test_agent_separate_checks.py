@@ -144,7 +144,7 @@ def test_a_check_that_the_server_cannot_see_is_an_error(server, start_agent, fil
 
 @pytest.mark.parametrize("name", ["web.json", "check.json"])
 def test_a_refused_script_does_not_remove_a_service_of_the_server(server, start_agent, files, name):
-    """The server ignores a service with args, so the agent must register its last valid contents."""
+    """The server gives up a service with args, so the agent must register its last valid contents."""
     put(files, "web.json", WEB)
     s = server(options={"registry.services_dir": files})
     agent = start_agent(s)

@@ -6,7 +6,8 @@
  *     STAGE_IDLE ──► STAGE_PLAN (thread) ──► STAGE_STEP (once per iteration) ──► STAGE_FINISH (thread) ──► STAGE_IDLE
  *
  * An invalid or unreadable file is reported once per version, and its last valid contents stay in effect. If the
- * directory cannot be listed, nothing changes. */
+ * directory cannot be listed, nothing changes. A file that gains a command keeps its instances too, until the agent on
+ * this host has registered its own. */
 #include "control/servicefile/io/module.h"
 
 #include <stdatomic.h>
@@ -23,6 +24,7 @@
 #include "control/servicefile/io/own_ports.h"
 #include "control/servicefile/io/watch.h"
 #include "control/store/options.h"
+#include "model/registry/host.h"
 #include "model/registry/host_name.h"
 #include "platform/sys/thread.h"
 
@@ -42,6 +44,7 @@ struct services {
     char dir_id[SERVICES_DIR_ID_SIZE]; /* of the directory that the last completed scan has read */
     struct static_counts counts;       /* as of the last completed scan */
     char invalid_file[ERR_TEXT_MAX];   /* the same; see module_status, but "" for none */
+    char unserved_file[ERR_TEXT_MAX];  /* likewise, as of the last self-check */
     bool is_due, is_reload_due;        /* another scan must follow the current one */
 
     /* The current scan. It copies its options, because a reload may free the configuration meanwhile. */
@@ -112,8 +115,7 @@ static int parse(struct services *v, const char *name, const char *text, size_t 
     const struct service_file_options o = options_for(v, name);
     int rc = service_file_parse(text, len, &o, out, warnings, e);
     if (out->commands != NULL)
-        buf_printf(warnings, "%s: the server ignores this file, because only `rollcall agent` runs checks with args\n",
-                   name);
+        buf_printf(warnings, "%s: the server leaves this file to the agent, which alone runs checks with args\n", name);
 
     /* The agent rejects such a file. Release 2.1 has served it here, so it must stay in effect. */
     struct err cause;
@@ -204,9 +206,7 @@ static void on_merged(void *arg, const struct service_file *file, const struct e
         report_error(arg, e->text, "the checks that other files have for this file are not applied");
     else if (file->commands != NULL && !file->parts.has_commands)
         log_event(LOG_LEVEL_WARN, "service_file", "file", file->parts.label, "text",
-                  "the server ignores this file, because another file gives it a check with args, which only "
-                  "`rollcall agent` runs",
-                  NULL);
+                  "the server leaves this file to the agent, because another file gives it a check with args", NULL);
 }
 
 static void merge_files(struct services *v)
@@ -270,6 +270,42 @@ static void on_remove(void *arg, const char *service, const char *id)
 static void on_error(void *ports, const char *text)
 {
     report_error(CONTAINER_OF(ports, struct services, ports), text, "the rest of the file is applied");
+}
+
+/* ── the agent ── */
+
+static bool is_of_own_agent(const struct instance *i)
+{
+    const struct host_client *client = instance_client(i);
+    if (client == NULL || client->host->is_remote || i->verdict.state == STATE_LOST)
+        return false;
+    return attribute_count(i->spec, ATTRIBUTE_HOST_NAME) > 0; /* Only agents state it. */
+}
+
+/* Compares the service and the port, because the agent changes the ID, and may have another default address. */
+static enum agent_copy find_agent_copy(void *registry, const struct service_file_item *item)
+{
+    const struct service *s = registry_service(registry, item->service);
+    if (s == NULL)
+        return AGENT_COPY_NONE;
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+        if (i->spec->port == item->spec->port && is_of_own_agent(i))
+            return i->verdict.state == STATE_STARTING ? AGENT_COPY_STARTING : AGENT_COPY_CHECKED;
+    return AGENT_COPY_NONE;
+}
+
+/* Notes a file that nothing serves, and requests a scan to remove the instances that the agent has replaced. */
+static void hand_over(struct services *v)
+{
+    const char *name;
+    if (static_set_hand_over(v->set, find_agent_copy, v->deps.registry, &name)) {
+        v->is_due = true;
+        main_loop_wake(v->deps.main_loop);
+    }
+
+    v->unserved_file[0] = '\0';
+    if (name != NULL)
+        snprintf(v->unserved_file, sizeof(v->unserved_file), "%.100s/%.100s", v->dir, name);
 }
 
 /* ── stages of a scan ── */
@@ -347,6 +383,7 @@ static void end_scan(struct services *v)
     v->is_forced = false;
     static_set_counts(v->set, &v->counts);
     note_invalid_file(v);
+    hand_over(v);
     registry_name_own_host(v->deps.registry, v->counts.instances > 0 ? v->deps.host_name : NULL, v->address);
     services_dir_id(v->dir, v->dir_id);
 }
@@ -440,13 +477,16 @@ static void on_event(void *self, enum module_event event)
     if (event == MODULE_DEFAULT_ADDRESS_CHANGED)
         v->is_reload_due = true; /* Unchanged files must be parsed again too. */
     v->has_new_addresses |= event == MODULE_ADDRESSES_CHANGED;
+    if (event == MODULE_SELF_CHECK && v->stage == STAGE_IDLE)
+        hand_over(v);
     if (event != MODULE_BEFORE_CORE || !own_ports_collect(&v->ports))
         return;
 
     continue_scan(v);
     if (v->stage == STAGE_IDLE && (v->is_due || v->is_reload_due)) {
-        begin_scan(v, v->is_reload_due, true);
+        bool is_forced = v->is_reload_due;
         v->is_due = v->is_reload_due = false;
+        begin_scan(v, is_forced, true);
     }
 
     if (v->stage == STAGE_IDLE && v->has_new_addresses) {
@@ -520,13 +560,15 @@ static void status(const void *self, struct module_status *out)
     out->is_reloading |= v->is_reload_due || v->is_forced;
     if (v->invalid_file[0] != '\0')
         out->invalid_file = v->invalid_file;
+    if (v->unserved_file[0] != '\0')
+        out->unserved_file = v->unserved_file;
 }
 
 static void collect(const void *self, struct metric_sink *sink)
 {
     const struct services *v = self;
     if (v->config != NULL)
-        services_collect(&v->counts, v->config->registry.services_dir, v->dir_id, sink);
+        services_collect(&v->counts, v->config->registry.services_dir, v->dir_id, v->unserved_file, sink);
 }
 
 static void stop(void *self)

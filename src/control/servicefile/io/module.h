@@ -39,6 +39,6 @@ int services_check(const struct config *c, const struct zones *names, void (*rep
 extern const struct metric_table servicefile_metrics;
 /* Emits the service file metrics. `dir` may be NULL. */
 void services_collect(const struct static_counts *counts, const char *dir, const char *dir_id,
-                      struct metric_sink *sink);
+                      const char *unserved_file, struct metric_sink *sink);
 
 #endif
