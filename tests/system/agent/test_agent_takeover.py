@@ -51,7 +51,7 @@ def events(s):
 
 
 @pytest.mark.extended
-def test_the_services_stay_and_the_alert_returns_after_a_restart(server, start_agent, files):
+def test_the_services_stay_and_the_alert_returns_after_a_restart(lone_host, server, start_agent, files):
     s = server(options={"registry.services_dir": files, "store.type": "sqlite"})
     add_script(s, files, WEB, CACHE)
     catch_up(s, files, "marker")

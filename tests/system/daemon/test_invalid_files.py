@@ -1,7 +1,6 @@
 """A file that would fail the next start is reported while the server or the agent still runs."""
 
 import json
-import os
 
 import pytest
 
@@ -32,7 +31,7 @@ def events(s):
     return [event for event in s.cli("events").stdout.splitlines() if "configuration" in event]
 
 
-def test_failed_reload_alerts_until_the_file_is_corrected(server):
+def test_failed_reload_alerts_until_the_file_is_corrected(lone_host, server):
     s = server(config="[dns]\nzone_file = {directory}/zone\n", files={"zone": ZONE})
     s.write("zone", ZONE + "key 60 A hunter2\n")
     (state, message), = doctor(s)
@@ -108,10 +107,10 @@ def test_agent_reports_an_invalid_file(server, start_agent, tmp_path, name, text
     s = server()
     (tmp_path / "client.conf").touch()
     agent = start_agent(s, "--address", "10.0.0.5", env={"ROLLCALL_CONFIG": str(tmp_path / "client.conf")})
-    wait_until(lambda: json.loads(s.cli("hosts", "--json").stdout))
+    [host] = wait_until(lambda: json.loads(s.cli("hosts", "--json").stdout))
     (tmp_path / name).write_text(text)
     reason = wait_until(lambda: alerts(s).get("configuration of hosts"))["reason"]
-    assert f"{os.uname().nodename[:50]} at 10.0.0.5" in reason and "rollcall doctor" in reason
+    assert f"{host['name'][:50]} at 10.0.0.5" in reason and "rollcall doctor" in reason
     assert "a file is invalid" in s.cli("hosts").stdout
     assert ("warning", f"configuration of hosts: {reason}") in doctor(s)
 
