@@ -31,7 +31,7 @@ packages_resolvers="bind9 dnsmasq-base pdns-recursor knot-resolver dns-root-data
 # Third-party programs used by the tests. They are unpacked because installing most of them starts servers.
 packages_unpacked="bind9-utils $packages_etcd haproxy nginx prometheus unbound nscd knot nsd $packages_resolvers
     postgresql patroni python3-etcd nats-server nftables conntrack zsh zsh-common mariadb-server-core isc-dhcp-client
-    dhcpcd-base iptables ansible-core cloud-init"
+    dhcpcd-base iptables ansible-core cloud-init prometheus-node-exporter"
 # promtool is a separate package since Debian 13.
 grep -qsx VERSION_CODENAME=bookworm /etc/os-release || packages_unpacked="$packages_unpacked promtool"
 # This conflicts with systemd-resolved, which has a program of the same name, so it is unpacked separately and later.

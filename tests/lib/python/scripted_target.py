@@ -33,6 +33,8 @@ class Handler(BaseHTTPRequestHandler):
             self.wfile.write(body.encode("latin-1"))
         while fault == "endless":
             self.wfile.write(b"x" * 8192)
+        if fault == "stalled":
+            self.rfile.read()
         self.close_connection |= fault == "short"
 
     do_GET = do_HEAD = do_POST = do_PUT = do_OPTIONS = respond

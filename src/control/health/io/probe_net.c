@@ -21,9 +21,11 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/bucket.h"
 #include "base/compat.h"
 #include "base/hash.h"
 #include "base/io/clock.h"
+#include "base/io/timer.h"
 #include "base/list.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
@@ -45,6 +47,12 @@
 #define POOL_MAX        128   /* maximum number of spare libcurl handles kept for reuse */
 #define TEST_TIMEOUT_MS 10000 /* of a concurrency test, so that a target that was blocked can still send its response */
 
+/* The tail of a body is what follows the first REQUEST_BODY_MAX bytes. It is counted in blocks of that size. */
+#define TAIL_BLOCKS_MAX   64 /* With the start of the body, that makes 4 MiB. */
+#define TAIL_TIMEOUT_MS   1000
+#define TAIL_BLOCK_GAP_MS 1  /* All probes together read 64 MiB of tails a second. */
+#define TAIL_BURST_STEP   64 /* Each further block of a tail may use that many fewer blocks of the common burst. */
+
 struct probe_transfer {
     struct list link; /* in net->running or net->spare */
     struct probe_net *prober;
@@ -55,6 +63,8 @@ struct probe_transfer {
     long tested_status; /* 0 for a probe. A concurrency test expects this HTTP status, and has no request.spec. */
     struct connect_watch connect;
     struct compat_peer_check peer_check;
+    ev_timer tail_timeout;
+    uint64_t tail_start_ms;       /* 0 unless the body has a tail */
     int fd;                       /* the socket that this transfer opened last, or -1 */
     struct probe_request request; /* valid while the transfer is running */
     const char *denial;           /* why the guard rejected an address, or NULL */
@@ -76,6 +86,7 @@ struct probe_net {
     struct tls *trust;          /* the CA certificates, or NULL until a probe needs them */
     struct list running, spare; /* transfers */
     size_t n_spare;
+    uint64_t tail_bucket_ms;
     struct lookups *lookups;
     probe_done_fn *done;
     probe_cost_fn *cost;
@@ -170,6 +181,8 @@ static void transfer_release(struct probe_net *n, struct probe_transfer *t)
         persistent_cancel(t->persistent);
     t->persistent = NULL;
     t->tested_status = 0;
+    t->tail_start_ms = 0;
+    ev_timer_stop(n->loop, &t->tail_timeout);
     connect_watch_stop(&t->connect, n->loop);
     request_fini(&t->request);
     list_remove(&t->link);
@@ -229,6 +242,48 @@ static bool allows_peer(void *arg, const char *address, uint16_t port)
     return t->denial == NULL;
 }
 
+static curl_done_fn on_done;
+
+static void on_tail_timeout(struct ev_loop *loop, ev_timer *timer, int revents)
+{
+    struct probe_transfer *t = timer->data;
+    curl_loop_remove(t->loop, t->easy);
+    on_done(t->prober, t->easy, CURLE_WRITE_ERROR);
+}
+
+/* Returns whether to read the block with this index, which is at least 1. The verdict does not need it, but many
+ * servers log an error if their client hangs up. When the common budget runs out, the longest bodies end first. */
+static bool admit_tail_block(struct probe_transfer *t, size_t block)
+{
+    struct probe_net *n = t->prober;
+    bool is_redirect = t->request.location.len > 0; /* The next request needs the remaining time. */
+    if (is_redirect || block >= TAIL_BLOCKS_MAX)
+        return false;
+
+    uint64_t now_ms = clock_mono_ms();
+    if (t->tail_start_ms == 0) {
+        t->tail_start_ms = now_ms;
+        connect_watch_stop(&t->connect, n->loop); /* It could start the request again. */
+        timer_restart_from_now(n->loop, &t->tail_timeout, TAIL_TIMEOUT_MS);
+    }
+    unsigned burst = TAIL_BURST_STEP * (unsigned)(2 * TAIL_BLOCKS_MAX - block);
+    return bucket_admit(&n->tail_bucket_ms, TAIL_BLOCK_GAP_MS, burst, now_ms);
+}
+
+/* Called by libcurl for each part of the body, of at most 16 KiB. Returns `len`, or 0 to end the transfer. */
+static size_t on_body(char *data, size_t size, size_t len, void *arg)
+{
+    struct probe_transfer *t = arg;
+    size_t offset = t->request.body_len;
+    request_add_body(&t->request, data, len);
+
+    size_t block = (offset + len - 1) / REQUEST_BODY_MAX; /* that of the last byte */
+    bool starts_tail_block = block > 0 && offset <= block * REQUEST_BODY_MAX;
+    if (starts_tail_block && !admit_tail_block(t, block))
+        return 0;
+    return len;
+}
+
 /* Called by libcurl before a TLS handshake, with its SSL_CTX and the transfer. Supplies the CA
  * certificates, because loading them for each connection would block for 14 ms or more. */
 static CURLcode on_tls_context(CURL *easy, void *ctx, void *arg)
@@ -260,6 +315,8 @@ static bool set_common(struct probe_transfer *t)
     return compat_check_peers(&t->peer_check) && set_tls_policy(t) &&
            curl_easy_setopt(e, CURLOPT_PRIVATE, t) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, on_body) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_WRITEDATA, t) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, t) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, close_socket) == CURLE_OK &&
@@ -287,6 +344,8 @@ static struct probe_transfer *transfer_get(struct probe_net *n)
     struct probe_transfer *t = xcalloc(1, sizeof(*t));
     list_init(&t->link);
     t->prober = n;
+    ev_init(&t->tail_timeout, on_tail_timeout);
+    t->tail_timeout.data = t;
     t->easy = curl_easy_init();
     if (t->easy == NULL || !set_common(t)) {
         transfer_free(t);
@@ -294,8 +353,6 @@ static struct probe_transfer *transfer_get(struct probe_net *n)
     }
     return t;
 }
-
-static curl_done_fn on_done;
 
 /* Selects the libcurl multi handle (shard) for a target, creating it if needed. Returns 0, or ERR_NOMEM from libcurl.
  *
@@ -410,6 +467,8 @@ static void finish(struct probe_net *n, struct probe_transfer *t, CURLcode code,
     uint64_t probe = t->probe;
     if (code == CURLE_OK && !is_connect_only(t->request.spec))
         result.response_ms = phase_ms(t, CURLINFO_PRETRANSFER_TIME_T, CURLINFO_TOTAL_TIME_T);
+    if (t->tail_start_ms != 0)
+        result.tail_ms = (uint32_t)(clock_mono_ms() - t->tail_start_ms);
     if (code == CURLE_OK && t->has_socket)
         result.round_trip_ms = 1 + phase_ms(t, CURLINFO_NAMELOOKUP_TIME_T, CURLINFO_CONNECT_TIME_T);
     target_annotate(&t->request.target, &result, annotated);
@@ -485,7 +544,7 @@ static CURLcode corrected_code(struct probe_transfer *t, CURLcode code, long htt
     if (has_partial_header && (code == CURLE_OK || code == CURLE_OUT_OF_MEMORY))
         return set_error(t, CURLE_WEIRD_SERVER_REPLY, "the response header is incomplete or too large");
 
-    if (r->body_len > REQUEST_BODY_MAX) /* We ended the transfer ourselves. */
+    if (r->body_len > REQUEST_BODY_MAX) /* Nothing that happens to the tail changes the verdict. */
         return CURLE_OK;
     bool has_final_header = r->is_header_complete && http_status >= 200;
     if (r->spec->is_consul && has_final_header) /* Consul ignores errors while it reads the body. */
@@ -564,12 +623,12 @@ static void on_done(void *arg, CURL *easy, CURLcode code)
         return;
     }
 
+    code = corrected_code(t, code, http_status);
     curl_off_t looked_up_us = 0;
     curl_easy_getinfo(easy, CURLINFO_NAMELOOKUP_TIME_T, &looked_up_us);
     if (code == CURLE_OPERATION_TIMEDOUT && looked_up_us == 0)
         lookups_abandon(n->lookups, t->request.target.client, clock_mono_ms());
 
-    code = corrected_code(t, code, http_status);
     report_cost(n, t, code);
     const char *location = NULL;
     if (code == CURLE_OK)
@@ -640,6 +699,7 @@ static void free_all(struct list *transfers)
 void probe_net_free(struct probe_net *n)
 {
     LIST_FOR_EACH (struct probe_transfer, t, &n->running, link) {
+        ev_timer_stop(n->loop, &t->tail_timeout);
         connect_watch_stop(&t->connect, n->loop);
         curl_loop_remove(t->loop, t->easy);
         request_fini(&t->request);

@@ -8,7 +8,7 @@
 #include "control/health/io/target.h"
 
 #define HTTP_TOO_MANY_REQUESTS 429
-#define REQUEST_BODY_MAX       (64 * 1024) /* bytes of a response body after which the transfer is aborted */
+#define REQUEST_BODY_MAX       (64 * 1024) /* bytes of a response body that decide the verdict */
 
 /* The caller sets `spec` and `target`, and zeroes the rest. */
 struct probe_request {
@@ -31,8 +31,10 @@ struct probe_request {
 /* Builds the first URL. Returns 0, ERR_NOMEM, or ERR_BADARG if libcurl rejects it. */
 int request_init(struct probe_request *r) MUST_CHECK;
 void request_fini(struct probe_request *r);
-/* Configures `easy` to send the current request, and to pass the response to `r`. */
+/* Configures `easy` to send the current request, and to pass the response's header to `r`. */
 bool request_apply(struct probe_request *r, CURL *easy);
+/* Counts the next part of the response's body, and keeps what the verdict needs. */
+void request_add_body(struct probe_request *r, const char *data, size_t len);
 /* Returns the location of a redirect that the check follows, or NULL. Valid until the next request_apply. */
 const char *request_location(struct probe_request *r, long status);
 /* Advances to the next request. Returns 0, ERR_NOMEM, or ERR_BADARG if the location is not an HTTP or HTTPS URL. */

@@ -42,6 +42,15 @@ static void interval_is_twenty_times_the_fastest_recent_response(void **state)
     assert_int_equal(responses_min_interval_ms(&r), 6000);
 }
 
+static void tail_of_a_body_changes_neither_interval_nor_timeout(void **state)
+{
+    const struct probe_result result = {.status = CHECK_PASSING, .response_ms = 1100, .tail_ms = 1000};
+    for (int k = 0; k < RESPONSES_KEPT; k++)
+        responses_add(&r, &check, &result, result.response_ms);
+    assert_int_equal(responses_min_interval_ms(&r), 2000);
+    assert_int_equal(responses_timeout_ms(&r), CHECK_SHORT_TIMEOUT_MS);
+}
+
 static void interval_never_exceeds_the_default(void **state)
 {
     respond(RESPONSES_KEPT, 600, 0);
@@ -122,6 +131,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(interval_is_twenty_times_the_fastest_recent_response),
+        TEST(tail_of_a_body_changes_neither_interval_nor_timeout),
         TEST(interval_never_exceeds_the_default),
         TEST(round_trip_of_the_latest_connection_is_not_work),
         TEST(one_slow_response_affects_only_the_next_probe),
