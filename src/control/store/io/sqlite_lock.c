@@ -101,3 +101,8 @@ void sqlite_lock_write_mark(int fd, const struct sqlite_commit_mark *mark)
     format_mark(mark, line);
     (void)!pwrite(fd, line, MARK_LINE_LEN, PID_LINE_LEN);
 }
+
+void sqlite_lock_remove_mark(int fd)
+{
+    (void)!ftruncate(fd, PID_LINE_LEN);
+}

@@ -24,5 +24,7 @@ int sqlite_lock_take(const char *path, bool is_read_only, int *fd, struct err *e
 bool sqlite_lock_read_mark(int fd, struct sqlite_commit_mark *out);
 /* Records a commit that is already on disk. The mark is not synced and errors are ignored, so it may lag behind. */
 void sqlite_lock_write_mark(int fd, const struct sqlite_commit_mark *mark);
+/* Makes the lock file that of a first start, which has no mark yet. Ignores errors. */
+void sqlite_lock_remove_mark(int fd);
 
 #endif

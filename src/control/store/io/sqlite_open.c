@@ -25,7 +25,7 @@
 
 /* What is on the disk before SQLite touches it. */
 struct prior_state {
-    bool has_content; /* The file exists and is not empty. */
+    bool has_content; /* The file exists, and is not the empty one of an unfinished first start. */
     bool has_header;
     bool has_wal; /* The last server did not close the file. */
     bool has_mark;
@@ -212,8 +212,8 @@ static int check_last_commit(const struct sqlite_database *d, const struct prior
 /* Connects, creates the tables if there are none, and audits the file. Sets d->audit and d->mark. */
 static int connect_and_verify(struct sqlite_database *d, const struct prior_state *prior, struct err *e)
 {
-    if (prior->has_content && !prior->has_header) /* SQLite would overwrite a file of one byte. */
-        return sqlite_damage_error(d->path, "it ends within its header", e);
+    if (prior->has_content && !prior->has_header) /* SQLite would take such a file for a new one. */
+        return sqlite_damage_error(d->path, "it is empty, or ends within its header", e);
 
     int code;
     if (d->is_read_only)
@@ -268,7 +268,7 @@ static int repair_and_reconnect(struct sqlite_database *d, struct err *e)
 
 /* ── opening ── */
 
-/* Sets the path and is_read_only, takes the lock, and looks at the files. Warns if the contents are gone. */
+/* Sets the path and is_read_only, takes the lock, and looks at the files. Warns if the database has been removed. */
 static int lock_and_inspect(struct sqlite_database *d, const char *path, struct prior_state *prior, struct err *e)
 {
     bool is_new;
@@ -279,7 +279,7 @@ static int lock_and_inspect(struct sqlite_database *d, const char *path, struct 
         return sqlite_path_error(d->path, e);
 
     d->is_read_only = sqlite_database_check_writable(d->path, &d->write_error) != 0;
-    bool had_lock_file = sqlite_lock_exists(d->path);
+    bool lacks_lock_file = !is_new && !sqlite_lock_exists(d->path);
     rc = sqlite_lock_take(d->path, d->is_read_only, &d->lock_fd, e);
     if (rc != 0)
         return rc;
@@ -290,14 +290,16 @@ static int lock_and_inspect(struct sqlite_database *d, const char *path, struct 
     struct stat st = {0};
     if (!is_new && stat(d->path, &st) != 0)
         return sqlite_path_error(d->path, e);
-    prior->has_content = st.st_size > 0;
+    prior->has_content = !is_new && (st.st_size > 0 || prior->has_mark || lacks_lock_file);
     prior->has_header = st.st_size >= HEADER_SIZE;
 
-    bool is_first_start_unfinished = had_lock_file && !prior->has_mark;
-    if (is_new && prior->has_mark)
+    /* If this start fails, the next one must again tell a lost database from an unfinished first start. */
+    if (lacks_lock_file)
+        sqlite_lock_write_mark(d->lock_fd, &(struct sqlite_commit_mark){0});
+    if (is_new && prior->has_mark) {
         log_emptied(d, "the file has been removed");
-    else if (!is_new && !prior->has_content && !is_first_start_unfinished)
-        log_emptied(d, "the file has been truncated");
+        sqlite_lock_remove_mark(d->lock_fd);
+    }
     return 0;
 }
 

@@ -113,8 +113,7 @@ def test_emptied_database_logs_a_warning(server):
     s = server(options=SQLITE)
     s.restart()
     assert "store_emptied" not in s.log()
-    for empty in (lambda path: os.truncate(path, 0), os.unlink,
-                  lambda path: delete_rows(path, "instance"),
+    for empty in (os.unlink, lambda path: delete_rows(path, "instance"),
                   lambda path: delete_rows(path, "registry server setting instance hold static_health kv total")):
         register(s, 1)
         s.call("DRAIN", "web", "i1")
@@ -146,24 +145,41 @@ def test_remnant_of_a_database_is_refused_and_kept(server):
     assert pathlib.Path(f"{database(s)}.damaged").read_bytes() == whole[:4096]
 
 
-def test_empty_file_without_a_lock_file_logs_a_warning(server):
+@pytest.mark.parametrize("has_lock_file", [True, False])
+def test_empty_file_is_refused_until_it_is_repaired(server, has_lock_file):
     s = stopped_with_an_instance(server)
     os.truncate(database(s), 0)
-    os.unlink(f"{database(s)}.lock")
+    if not has_lock_file:
+        os.unlink(f"{database(s)}.lock")
+    for _ in range(2):  # systemd starts it again.
+        with pytest.raises(ServerError, match="is damaged.*rollcalld --repair"):
+            s.start()
+    assert "repaired" in repair(s).stdout
     s.start()
-    assert "event=store_emptied" in s.log()
+    register(s, 2)
+    assert addresses(s) == ["10.0.0.2"]
+
+
+def start_until_a_file_has(s, n_bytes):
+    env = {**os.environ, "GCOV_PREFIX": s.path("coverage")}  # The limit would damage the shared coverage data.
+    done = subprocess.run(["prlimit", f"--fsize={n_bytes}", "--core=0", *s.command], capture_output=True,
+                          env=env, timeout=TIMEOUT_S, check=False)
+    assert done.returncode != 0 and database(s).exists()
+
+
+def test_unfinished_start_after_a_removal_is_a_first_start(server):
+    s = stopped_with_an_instance(server)
+    database(s).unlink()
+    start_until_a_file_has(s, 100)
+    s.start()
 
 
 @pytest.mark.parametrize("limit", [0, 100, 4096, 20000])
 def test_unfinished_first_start_leaves_no_trace(server, limit):
-    """The first start ends when a file reaches the size limit."""
     s = stopped_with_an_instance(server)
     for path in database(s).parent.iterdir():
         path.unlink()
-    env = {**os.environ, "GCOV_PREFIX": s.path("coverage")}  # The limit would damage the shared coverage data.
-    done = subprocess.run(["prlimit", f"--fsize={limit}", "--core=0", *s.command], capture_output=True,
-                          env=env, timeout=TIMEOUT_S, check=False)
-    assert done.returncode != 0 and database(s).exists()
+    start_until_a_file_has(s, limit)
     s.start()
     register(s, 1)
     assert "event=store_" not in s.log()

@@ -270,12 +270,11 @@ static void test_new_file_is_not_world_readable(void **state)
     assert_int_equal(st.st_mode & 07, 0);
 }
 
-static void test_empty_file_is_initialized(void **state)
+static void test_empty_file_is_rejected(void **state)
 {
     struct fixture *f = *state;
     write_file(f, "", 0);
-    open_store(f);
-    assert_int_equal(load(f).n, 0);
+    assert_open_fails(f, ERR_FORMAT, "damaged");
 }
 
 static void test_foreign_database_is_rejected(void **state)
@@ -756,7 +755,7 @@ int main(void)
         TEST(test_invalid_path_is_rejected),
         TEST(test_non_database_is_rejected),
         TEST(test_new_file_is_not_world_readable),
-        TEST(test_empty_file_is_initialized),
+        TEST(test_empty_file_is_rejected),
         TEST(test_foreign_database_is_rejected),
         TEST(test_other_schema_versions_are_rejected),
         TEST(test_copy_has_instances_and_settings),
