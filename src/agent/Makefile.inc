@@ -28,8 +28,6 @@ libagent_io_a_SOURCES = \
 	src/agent/io/preview.h \
 	src/agent/io/resolver_check.c \
 	src/agent/io/resolver_check.h \
-	src/agent/io/trust.c \
-	src/agent/io/trust.h \
 	src/agent/io/uplink.c \
 	src/agent/io/uplink.h
 

@@ -11,9 +11,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "agent/io/trust.h"
 #include "base/hash.h"
 #include "base/io/file.h"
+#include "base/io/trust.h"
 #include "base/list.h"
 #include "base/log.h"
 #include "base/map.h"

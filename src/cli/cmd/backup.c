@@ -13,6 +13,7 @@
 
 #include "base/io/clock.h"
 #include "base/io/file.h"
+#include "base/io/trust.h"
 #include "base/text/ascii.h"
 #include "base/text/utf8.h"
 #include "base/writer.h"
@@ -200,14 +201,19 @@ int cli_cmd_backup(struct cli *cli, struct args *a)
     int fd = -1;
     struct export x = {.cli = cli, .format = &format_services, .path = a->operands[0], .written_fd = &fd};
     const char *directory = rotates ? x.path : NULL;
-    if (!rotates && strcmp(x.path, "-") == 0)
-        x.path = NULL;
-    else /* block signals, which would otherwise leave a partial temporary file behind */
-        cli->client.interrupt_fd = signals_block();
-
     char path[PATH_MAX];
-    struct client c;
     struct err e = {.code = 0};
+    if (strcmp(x.path, "-") == 0) {
+        if (rotates)
+            return cli_usage(cli, "--rotate needs a directory, not standard output");
+        x.path = NULL;
+    } else {
+        if (trust_resolve(x.path, path, &e) != 0) /* The directory or the copy of the old file would come first. */
+            return cli_fail_err(&e);
+        cli->client.interrupt_fd = signals_block(); /* A signal would leave a partial temporary file behind. */
+    }
+
+    struct client c;
     enum export_outcome outcome = EXPORT_WRITTEN;
     cli_connect_as_operator(cli);
     client_init(&c, &cli->client);

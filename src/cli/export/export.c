@@ -273,8 +273,7 @@ int export_write(struct export *x, struct client *c, enum export_outcome *outcom
 {
     struct export_job job = {.x = x};
     job.run = (struct format_run){.options = &x->options, .out = &job.text, .warnings = &job.warnings};
-    int rc = output_begin(&job.output, x->path, e);
-    job.output.is_secret = x->options.backup != NULL;
+    int rc = output_begin(&job.output, x->path, x->options.backup != NULL, e);
     if (rc == 0)
         rc = read_static_records(&job, c, e);
     if (rc == 0)

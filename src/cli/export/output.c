@@ -18,6 +18,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/io/trust.h"
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "base/xalloc.h"
 
@@ -49,11 +51,18 @@ static char *temporary_name(const char *path)
 static int open_temporary(struct output *o, const char *path, struct err *e)
 {
     struct stat st;
-    o->path = realpath(path, NULL);
-    if (o->path == NULL)
-        o->path = xstrdup(path);
-    if (stat(o->path, &st) == 0 && !S_ISREG(st.st_mode))
+    if (stat(path, &st) == 0 && !S_ISREG(st.st_mode))
         return err_set(e, ERR_BADARG, "cannot replace %s: not a regular file; use - for standard output", path);
+
+    char resolved[PATH_MAX];
+    if (o->is_secret) {
+        if (trust_resolve(path, resolved, e) != 0)
+            return ERR_BADARG;
+    } else if (realpath(path, resolved) == NULL) {
+        CSTR_COPY(resolved, path);
+    }
+    o->path = xstrdup(resolved);
+
     o->temporary = temporary_name(o->path);
     int fd = mkostemp(o->temporary, O_CLOEXEC);
     if (fd < 0) {
@@ -66,9 +75,9 @@ static int open_temporary(struct output *o, const char *path, struct err *e)
     return 0;
 }
 
-int output_begin(struct output *o, const char *path, struct err *e)
+int output_begin(struct output *o, const char *path, bool is_secret, struct err *e)
 {
-    *o = (struct output){.file = NULL};
+    *o = (struct output){.is_secret = is_secret};
     if (path == NULL) {
         o->file = tmpfile();
         if (o->file == NULL)
@@ -236,8 +245,8 @@ static int print(struct output *o, struct err *e)
 }
 
 /* Fills in the serial number, and moves the temporary file into place or copies it to standard output. `old` is the
- * existing file, or NULL. If that has the same contents and the output is not secret, it is kept and *changed is not
- * set. Returns 0 or ERR_UNAVAILABLE, also for an earlier failed write. */
+ * existing file, or NULL. If that has the same contents, it is kept and *changed is not set. Returns 0 or
+ * ERR_UNAVAILABLE, also for an earlier failed write. */
 static int install(struct output *o, FILE *old, const struct output_serial *serial, bool *changed, struct err *e)
 {
     if (o->write_errno != 0) {
@@ -246,10 +255,8 @@ static int install(struct output *o, FILE *old, const struct output_serial *seri
     }
     if (fflush(o->file) != 0)
         return fail(o, "write", e);
-    if (old != NULL && !o->is_secret) {
-        if (is_same(o->file, old, serial))
-            return 0;
-    }
+    if (old != NULL && is_same(o->file, old, serial))
+        return 0;
 
     *changed = true;
     if (serial != NULL) {
@@ -266,7 +273,7 @@ int output_commit(struct output *o, const struct output_serial *serial, bool *ch
     int rc = 0;
     FILE *old = NULL;
     *changed = false;
-    if (o->path != NULL) {
+    if (o->path != NULL && !o->is_secret) { /* Another user may have created the old file, to inherit the secret. */
         old = fopen(o->path, "re");
         if (old == NULL && errno != ENOENT)
             rc = fail(o, "read", e);

@@ -1,7 +1,7 @@
 /* Replaces a file atomically, and only if its contents change.
  *
- *     output_begin(&o, path, &e)      // creates a temporary file; a NULL path selects standard output
- *     output_write(&o, data, len)     // errors are deferred to output_commit
+ *     output_begin(&o, path, false, &e)   // creates a temporary file; a NULL path selects standard output
+ *     output_write(&o, data, len)         // errors are deferred to output_commit
  *     output_commit(&o, &serial, &changed, &e)   or   output_abort(&o)
  *
  * Readers see either the old or the new contents. The mode, the owner and symbolic links are preserved. An unchanged
@@ -21,7 +21,7 @@ struct output {
     char *path;      /* destination with symbolic links resolved; owned; NULL for standard output */
     char *temporary; /* path of the temporary file; owned */
     int write_errno; /* errno of the first write that failed */
-    bool is_secret;  /* The caller may set this after output_begin. The file is then always replaced, with mode 0600. */
+    bool is_secret;
 };
 
 /* A field of `width` spaces at `offset` in the output, which receives an increasing serial number. It is ignored when
@@ -32,8 +32,9 @@ struct output_serial {
     uint32_t value; /* minimum value; raised if necessary to exceed the old file's serial */
 };
 
-/* Creates the temporary file. Returns 0, ERR_BADARG if `path` is not a regular file, or ERR_UNAVAILABLE. */
-int output_begin(struct output *o, const char *path, struct err *e) MUST_CHECK;
+/* Creates the temporary file. A secret output always replaces the file, belongs to this user, and has mode 0600.
+ * Returns 0, ERR_UNAVAILABLE, or ERR_BADARG if `path` is not a regular file or, for a secret, fails trust_resolve. */
+int output_begin(struct output *o, const char *path, bool is_secret, struct err *e) MUST_CHECK;
 /* Appends to the temporary file. After a failure, further writes are ignored, and output_commit reports the error. */
 void output_write(struct output *o, const void *data, size_t len);
 /* Syncs and installs the file, then releases `o`. *changed reports whether the contents differ, and is always true for

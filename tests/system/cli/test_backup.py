@@ -14,6 +14,8 @@ import pytest
 from waiting import TIMEOUT_S
 
 REFUSED, USAGE, UNREACHABLE, TOO_FEW = 1, 2, 3, 4
+OTHER_USER = 4711
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 
 def fill(s):
@@ -215,6 +217,52 @@ def test_the_backup_of_a_lost_store_survives_the_next_backup(server):
     [kept] = path.parent.glob("backup.json.*")
     assert (kept.read_text(), kept.stat().st_mode & 0o777) == (good, 0o600)
     assert "returned" in path.read_text()
+
+
+@needs_root
+def test_a_backup_does_not_go_to_the_user_who_created_its_file(server, tmp_path):
+    s, path, second_name = server(), tmp_path / "backup.json", tmp_path / "second"
+    fill(s)
+    path.touch()
+    os.chown(path, OTHER_USER, OTHER_USER)
+    os.link(path, second_name)
+    s.cli("backup", path)
+    assert (path.stat().st_uid, path.stat().st_mode & 0o777) == (0, 0o600)
+    assert second_name.read_text() == ""
+
+
+@needs_root
+@pytest.mark.parametrize("args", ["file", "own", "directory/victim", "--rotate directory", "--rotate directory/new"])
+def test_a_backup_follows_only_the_links_of_its_user(server, tmp_path, monkeypatch, args):
+    s, victim = server(), tmp_path / "etc/victim"
+    fill(s)
+    monkeypatch.chdir(tmp_path)
+    victim.parent.mkdir()
+    victim.write_text("precious")
+    for link, target in ("file", victim), ("directory", "etc"):
+        os.symlink(target, link)
+        os.lchown(link, OTHER_USER, OTHER_USER)
+    os.symlink("file", "own")
+
+    def contents():
+        return [path.read_text() for path in victim.parent.rglob("*") if path.is_file()]
+
+    done = s.cli("backup", *args.split(), check=False)
+    assert done.returncode != 0 and "another user's symbolic link" in done.stderr
+    assert contents() == ["precious"] and os.listdir("etc") == ["victim"]
+
+    s.cli("backup", *args.split(), env={"SUDO_UID": str(OTHER_USER)})
+    assert any("10.0.0.1" in text for text in contents()) and os.path.islink("own")
+
+
+def test_a_backup_names_what_it_cannot_replace(server, tmp_path, monkeypatch):
+    s = server()
+    fill(s)
+    monkeypatch.chdir(tmp_path)
+    os.mkfifo("pipe")
+    for path in "pipe", "/dev/stdout":
+        assert "use - for standard output" in s.cli("backup", path, check=False).stderr
+    assert s.cli("backup", "--rotate", "-", check=False).returncode == USAGE and not os.path.exists("-")
 
 
 def rotate(s, directory, status=0):

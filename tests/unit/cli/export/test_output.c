@@ -38,7 +38,7 @@ static bool put(const char *name, const char *text, const struct output_serial *
     struct output o;
     struct err e = {.code = 0};
     bool is_changed;
-    if (output_begin(&o, name, &e) != 0)
+    if (output_begin(&o, name, false, &e) != 0)
         fail_msg("%s", e.text);
     output_write(&o, text, strlen(text));
     if (output_commit(&o, stamp, &is_changed, &e) != 0)
@@ -114,7 +114,7 @@ static void aborted_write_leaves_no_trace(void **state)
 {
     struct output o;
     assert_true(put(path, "one\n", NULL));
-    assert_int_equal(output_begin(&o, path, NULL), 0);
+    assert_int_equal(output_begin(&o, path, false, NULL), 0);
     output_write(&o, "two\n", 4);
     output_abort(&o);
     assert_file(path, "one\n");
@@ -124,11 +124,11 @@ static void unwritable_path_is_reported(void **state)
 {
     struct output o;
     struct err e = {.code = 0};
-    assert_int_equal(output_begin(&o, directory, &e), ERR_BADARG);
+    assert_int_equal(output_begin(&o, directory, false, &e), ERR_BADARG);
     assert_non_null(strstr(e.text, "not a regular file"));
-    assert_int_equal(output_begin(&o, "/tmp/rollcall-no-such-directory/x", &e), ERR_UNAVAILABLE);
+    assert_int_equal(output_begin(&o, "/tmp/rollcall-no-such-directory/x", false, &e), ERR_UNAVAILABLE);
     assert_non_null(strstr(e.text, "cannot write /tmp/rollcall-no-such-directory/x: "));
-    assert_int_equal(output_begin(&o, "/dev/null", &e), ERR_BADARG);
+    assert_int_equal(output_begin(&o, "/dev/null", false, &e), ERR_BADARG);
 }
 
 static void full_disk_preserves_old_contents(void **state)
@@ -137,7 +137,7 @@ static void full_disk_preserves_old_contents(void **state)
     struct err e = {.code = 0};
     bool is_changed;
     assert_true(put(path, "one\n", NULL));
-    assert_int_equal(output_begin(&o, path, &e), 0);
+    assert_int_equal(output_begin(&o, path, false, &e), 0);
     assert_non_null(freopen("/dev/full", "w+", o.file));
     output_write(&o, "two\n", 4);
     assert_int_equal(output_commit(&o, NULL, &is_changed, &e), ERR_UNAVAILABLE);

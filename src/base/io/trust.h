@@ -1,7 +1,8 @@
-/* Decides whether only trusted users can have determined the contents of a file. */
-#ifndef AGENT_IO_TRUST_H
-#define AGENT_IO_TRUST_H
+/* Decides whether only trusted users can have determined the contents of a file, or where a path leads. */
+#ifndef BASE_IO_TRUST_H
+#define BASE_IO_TRUST_H
 
+#include <limits.h>
 #include <sys/stat.h>
 
 #include "base/err.h"
@@ -10,5 +11,8 @@
  * on the way belong to root or to this process's user, and neither their group nor others can write them. A sticky
  * directory, such as /tmp, may be writable unless it holds the file itself. Otherwise returns ERR_BADARG. */
 int trust_verify(const char *path, const struct stat *opened, struct err *e) MUST_CHECK;
+/* Resolves the symbolic links in `path`, which need not exist. Returns 0, or ERR_BADARG if one of them belongs neither
+ * to root, nor to this process's user, nor to the user who has run it with sudo. */
+int trust_resolve(const char *path, char out[PATH_MAX], struct err *e) MUST_CHECK;
 
 #endif

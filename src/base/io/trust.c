@@ -1,13 +1,16 @@
 /* Resolves the path one component at a time, as the kernel does. realpath would hide the links on the way, and a user
  * who can replace one of them chooses the file. */
-#include "agent/io/trust.h"
+#include "base/io/trust.h"
 
 #include <errno.h>
-#include <limits.h>
 #include <stdbool.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "base/text/cstr.h"
+#include "base/text/number.h"
 
 #define LINKS_MAX 40 /* as in Linux */
 
@@ -101,5 +104,34 @@ int trust_verify(const char *path, const struct stat *opened, struct err *e)
         else
             return err_set(e, ERR_BADARG, "%.120s was replaced while it was read", path);
     }
+    return rc;
+}
+
+static bool is_own_link(const struct stat *st)
+{
+    if (st->st_uid == 0 || st->st_uid == geteuid())
+        return true;
+    return st->st_uid == number_at_start(cstr_or_empty(getenv("SUDO_UID")));
+}
+
+int trust_resolve(const char *path, char out[PATH_MAX], struct err *e)
+{
+    struct path_walk w = {.n_links = 0};
+    if (strlen(path) >= sizeof(w.rest))
+        return fail(path, ENAMETOOLONG, e);
+    strcpy(w.rest, path);
+    strcpy(w.done, path[0] == '/' ? "" : ".");
+
+    int rc = 0;
+    while (rc == 0 && w.rest[0] != '\0') {
+        struct stat st;
+        rc = descend(&w, e);
+        if (rc != 0 || lstat(w.done, &st) != 0 || !S_ISLNK(st.st_mode))
+            continue;
+        if (!is_own_link(&st))
+            return err_set(e, ERR_BADARG, "%.120s is another user's symbolic link; use a path without it", w.done);
+        rc = follow(&w, e);
+    }
+    strcpy(out, w.done);
     return rc;
 }
