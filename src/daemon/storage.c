@@ -28,8 +28,6 @@
 #include "platform/sys/mkdir.h"
 #include "platform/sys/privileges.h"
 
-#define TEMP_DIR_TEMPLATE "/tmp/rollcalld-XXXXXX"
-
 /* Returns the allocated path of the store file, by default in the state directory. */
 static char *store_path(const struct config *c)
 {
@@ -338,7 +336,12 @@ static int save_all(const struct server *s, struct store *store)
 int server_store_save(struct server *s, char **path, struct err *e)
 {
     struct store *store;
-    char dir[] = TEMP_DIR_TEMPLATE;
+    char dir[PATH_MAX];
+    const char *parent = getenv("RUNTIME_DIRECTORY"); /* Under systemd, the new process has a /tmp of its own. */
+    if (parent == NULL || access(parent, W_OK) != 0)
+        parent = "/tmp";
+    snprintf(dir, sizeof(dir), "%s/rollcalld-XXXXXX", parent);
+
     *path = NULL;
     if (mkdtemp(dir) == NULL)
         return err_set(e, ERR_IO, "%s: %s", dir, strerror(errno));

@@ -72,3 +72,32 @@ def test_the_unit_for_virtual_addresses_trusts_no_impostor(host):
     output = run_in(host, "rollcall-virtual", "rollcall ls")
     host.run("systemctl stop impostor")
     assert "user 65534 has" in output
+
+
+def in_sandbox(host, unit, script):
+    return host.run(f"nsenter --mount --target $(systemctl show -P MainPID {unit}) sh -ec '{script}'")
+
+
+def test_units_outlast_a_cleaning_of_tmp(host):
+    units = "rollcalld", "rollcall-agent", "rollcall-resolver"
+    host.path(f"{host.etc}/rollcalld.conf").write_text("[store]\ntype = memory\n")
+    host.path(f"{host.etc}/resolver/rollcalld.conf").write_text(
+        "[server]\nstate_dir = /var/lib/rollcall-resolver\n[store]\ntype = memory\n"
+        "[dns]\nlisten = 127.0.0.80:53\n[registry]\nlisten =\n[http]\nlisten =\n")
+    host.run(f"""rm -rf /etc/systemd/system/rollcall*.d /var/lib/rollcall/* /etc/rollcall/services.d/*
+        chmod a+r {host.etc}/rollcalld.conf {host.etc}/resolver/rollcalld.conf
+        systemctl daemon-reload; systemctl restart {' '.join(units)}
+        rollcall register kept 192.0.2.1 80 --ttl 0""")
+
+    # That is the units' part of `rm -rf /tmp/*`. The rest may include the tools of the tests.
+    host.run("rm -rf {/var,}/tmp/systemd-private-*; touch /tmp/of-the-host")
+    for unit in units:
+        host.run(f"systemctl reload {unit}")
+
+    # The new process has a /tmp of its own, and still receives the registrations.
+    assert "192.0.2.1" in host.run("touch /run/rollcall/replace; systemctl reload rollcalld; rollcall ls kept")
+    memory_kb = int(host.run("grep MemTotal /proc/meminfo").split()[1])
+    for unit in units[:2]:  # Their scripts may use it.
+        in_sandbox(host, unit, "test ! -e /tmp/of-the-host; setpriv --reuid=65534 touch /tmp/a /var/tmp/a")
+        size_kb = int(in_sandbox(host, unit, "df -k --output=size /tmp").split()[1])
+        assert size_kb == pytest.approx(memory_kb / 10, rel=0.01)
