@@ -8,6 +8,7 @@
 #include "client/client.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -18,6 +19,7 @@
 #include <string.h>
 #include <strings.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
 
@@ -35,10 +37,10 @@
 #include "platform/net/socket_address.h"
 #include "platform/net/tls.h"
 
-#define PASSWORD_MAX   1024
 #define SERVER_MAX     (NI_MAXHOST + 16)
 #define ROUTE_PROBE_MS 100  /* What a dead server costs client_choose_server. */
 #define NEAR_US        5000 /* Round trips within a region differ by less. */
+#define PIPE_WAIT_MS   1000 /* for another token, after the server has rejected that of a pipe */
 
 /* ── waiting ── */
 
@@ -398,26 +400,48 @@ void client_failover(struct client *c)
     c->server_index = (c->server_index + 1) % client_server_count(c);
 }
 
-/* Reads the first line of a file, without its line ending. Returns 0, or ERR_BADARG if it is unreadable or empty. */
-static int password_read(const char *path, char out[PASSWORD_MAX], struct err *e)
+/* Reads the first line of the token file, without its line ending. A pipe yields it only once, so that of a pipe is
+ * kept in o->piped_token. Returns 0, or ERR_BADARG if the file is unreadable or empty. */
+static int password_read(const struct client_options *o, char out[CLIENT_TOKEN_MAX], struct err *e)
 {
-    ssize_t len = file_read_line(path, out, PASSWORD_MAX);
-    if (len > 0)
+    struct stat st;
+    bool is_regular = stat(o->password_file, &st) == 0 && S_ISREG(st.st_mode);
+    if (!is_regular && !cstr_is_empty(o->piped_token)) {
+        strcpy(out, o->piped_token);
         return 0;
-    const char *reason = len < 0 ? strerror(errno) : "its first line is empty";
-    return err_set(e, ERR_BADARG, "cannot read the token file %s: %s", path, reason);
+    }
+
+    ssize_t len = file_read_line(o->password_file, out, CLIENT_TOKEN_MAX);
+    if (len <= 0)
+        return err_set(e, ERR_BADARG, "cannot read the token file %s: %s", o->password_file,
+                       len < 0 ? strerror(errno) : "its first line is empty");
+    if (o->piped_token != NULL)
+        strcpy(o->piped_token, is_regular ? "" : out);
+    return 0;
+}
+
+/* Replaces o->piped_token if a writer offers another one. Waiting for a writer could take forever. */
+static void replace_piped_token(const struct client_options *o)
+{
+    char line[CLIENT_TOKEN_MAX] = "";
+    struct pollfd fifo = {.fd = open(o->password_file, O_RDONLY | O_NONBLOCK | O_CLOEXEC), .events = POLLIN};
+    if (fifo.fd < 0)
+        return;
+    if (poll(&fifo, 1, PIPE_WAIT_MS) == 1 && read(fifo.fd, line, sizeof(line) - 1) > 0)
+        cstr_from_bytes(o->piped_token, line, strcspn(line, "\r\n"));
+    close(fifo.fd);
 }
 
 /* Sends AUTH with the password from the file `path`. Returns 0, ERR_UNAVAILABLE from a node that has not loaded its
  * tokens, ERR_NOAUTH for any other error reply, or the error of reading the file or of the request. */
 static int authenticate(struct client *c, const char *path, struct err *e)
 {
-    char password[PASSWORD_MAX];
+    char password[CLIENT_TOKEN_MAX];
     struct reply r;
     if (!own_server_may_send_token(c->fd, path))
         return err_set(e, ERR_NOAUTH,
                        "%s is only for the Unix socket; add that to [registry] listen, or use another token", path);
-    int rc = password_read(path, password, e);
+    int rc = password_read(c->options, password, e);
     if (rc == 0)
         rc = client_call(c, (const char *const[]){"AUTH", password}, 2, &r, e);
     if (rc != 0)
@@ -426,6 +450,8 @@ static int authenticate(struct client *c, const char *path, struct err *e)
     if (r.type == REPLY_ERROR && !is_unneeded)
         rc = err_set(e, reply_is_unavailable(&r) ? ERR_UNAVAILABLE : ERR_NOAUTH, "%s (token file %s)", r.text, path);
     reply_fini(&r);
+    if (rc == ERR_NOAUTH && !cstr_is_empty(c->options->piped_token))
+        replace_piped_token(c->options);
     return rc;
 }
 

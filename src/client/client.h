@@ -14,6 +14,7 @@
 #define CLIENT_DEFAULT_SOCKET "/run/rollcall/rollcall.sock"
 #define CLIENT_DEFAULT_PORT   "5380"
 #define CLIENT_ARGS_MAX       4096
+#define CLIENT_TOKEN_MAX      1024  /* bytes, with the NUL */
 #define CLIENT_INTERRUPT_MS   250   /* grace period after an interrupt; enough for a healthy server to reply */
 #define CLIENT_FEATURES_MS    10000 /* how long the feature level from HELLO counts as current */
 
@@ -30,6 +31,7 @@ struct client_options {
      * Borrowed. */
     const char *server;
     const char *password_file; /* borrowed; NULL disables authentication */
+    char *piped_token;    /* CLIENT_TOKEN_MAX bytes, which keep the token if that file is a pipe; borrowed, or NULL */
     bool has_local_token; /* That file is the default one of client/settings.h, which an open server does not need. */
     const char *tls_ca;   /* borrowed; implies has_tls; read again for each connection */
     bool has_tls;         /* does not apply to Unix sockets */

@@ -266,7 +266,7 @@ static void choose_server(struct lease_client *c)
 static uint64_t token_change_ns(const struct lease_client *c)
 {
     struct stat st;
-    if (c->options.password_file == NULL || stat(c->options.password_file, &st) != 0)
+    if (c->options.password_file == NULL || stat(c->options.password_file, &st) != 0 || !S_ISREG(st.st_mode))
         return 0;
     return (uint64_t)st.st_ctim.tv_sec * 1000000000 + (uint64_t)st.st_ctim.tv_nsec;
 }

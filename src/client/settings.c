@@ -154,6 +154,7 @@ static void offer_local_token(struct client_settings *s, struct client_options *
 static void choose_token(struct client_settings *s, struct client_options *o, const struct client_config *file)
 {
     o->password_file = s->overrides.token_file;
+    o->piped_token = s->piped_token;
     o->token_note = NULL;
     o->has_local_token = false;
     if (s->overrides.token_file != NULL)

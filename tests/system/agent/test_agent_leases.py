@@ -6,6 +6,7 @@ import re
 import signal
 import subprocess
 import sys
+import threading
 
 import pytest
 
@@ -219,6 +220,19 @@ def test_a_hung_server_delays_no_check_and_is_replaced(server, start_agent, file
         finally:
             first.signal(signal.SIGCONT)
             second.signal(signal.SIGCONT)
+
+
+def test_a_token_from_a_pipe_outlasts_a_restart_of_the_server(server, start_agent, files, tmp_path):
+    s = server(registry=f"127.0.0.1:{free_port()}",
+               options={"access.tokens": write_secret(tmp_path / "tokens", f"host {OLD} write=*\n")})
+    os.mkfifo(pipe := tmp_path / "pipe")
+    threading.Thread(target=pipe.write_text, args=(OLD,), daemon=True).start()
+    put(files, "web.json", WEB)
+    start_agent(s, env={"ROLLCALL_TOKEN_FILE": str(pipe)})
+    wait_served(s, "web", "127.0.0.2")
+    s.restart()
+    put(files, "db.json", {**WEB, "name": "db"})
+    wait_served(s, "db", "127.0.0.2")
 
 
 def test_a_scoped_token_over_tls_from_client_conf_can_be_rotated(server, start_agent, files, tmp_path):

@@ -1,6 +1,9 @@
 """Long-running commands outlast a server that rejects them, and read their token and CA files again."""
 
 import contextlib
+import json
+import os
+import subprocess
 
 import pytest
 
@@ -64,3 +67,39 @@ def test_run_waits_for_rights_and_deregisters_with_a_new_token(server, tmp_path)
         reload(s)
         run.terminate()
     assert s.redis(password="token-number-3").execute_command("LIST", "job") == []
+
+
+@contextlib.contextmanager
+def offered_once(pipe, token):
+    with subprocess.Popen(["sh", "-c", 'echo "$1" >"$0"', pipe, token]) as writer:
+        try:
+            yield
+        finally:
+            writer.kill()
+
+
+@pytest.mark.parametrize("args", [(*RUN, "--ttl", "1s", "--", "sleep", 600),
+                                  "register --keep --ttl 1s job 10.0.0.1 80".split()], ids=["run", "register"])
+def test_the_token_of_a_pipe_lasts_until_it_is_rejected(server, tmp_path, args):
+    tokens, pipe = write_secret(tmp_path / "tokens", "job token-number-1 admin\n"), tmp_path / "pipe"
+    s = server(registry=f"127.0.0.1:{free_ports(1)[0]}", options={"access.tokens": tokens})
+    os.mkfifo(pipe)
+
+    def wait_for_renewals(token):
+        def remaining_ms():
+            return sum(row["remaining_ms"] for row in json.loads(s.cli("ls", "--json", "job", env=env).stdout))
+
+        env = {"ROLLCALL_TOKEN_FILE": str(write_secret(tmp_path / "token", token))}
+        seen = [wait_until(remaining_ms)]
+        while len(seen) < 2 or seen[-1] <= seen[-2]:
+            seen.append(wait_until(remaining_ms))
+
+    with offered_once(pipe, "token-number-1"), CliProcess(s, *args, env={"ROLLCALL_TOKEN_FILE": str(pipe)}):
+        wait_for_renewals("token-number-1")
+        s.restart()
+        wait_for_renewals("token-number-1")
+
+        write_secret(tokens, "job token-number-2 admin\n")
+        with offered_once(pipe, "token-number-2"):
+            s.restart()
+            wait_for_renewals("token-number-2")
