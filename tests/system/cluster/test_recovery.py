@@ -225,6 +225,24 @@ def test_a_cluster_is_rebuilt_on_a_server_whose_etcd_has_lost_its_data(boot):
     b.wait_for_servers("a", "b")
 
 
+@pytest.mark.costly
+@pytest.mark.parametrize("has_new_address", [pytest.param(False, marks=pytest.mark.soak), True])
+def test_a_cluster_is_rebuilt_from_the_whole_archive(boot, has_new_address):
+    [a] = boot("a")
+    create_servers(a)
+    a.run("rollcall register db 10.0.0.9 80 --ttl 0")
+    backup, _ = save(a)
+    archive = a.run(f"tar -C / -c .{a.etc} | base64").stdout
+
+    a = reinstall(boot, a, backup, None)
+    a.run("base64 -d | tar -C / -x", archive)
+    if has_new_address:
+        change_address(a)
+    a.run(f"{RESTORE} --yes a={a.address}")
+    assert a.resolve(a, "db") == ["10.0.0.9"]
+    a.run("rollcall cluster invite --host app --write web")
+
+
 def test_a_restore_leaves_out_what_a_connected_agent_no_longer_has(boot):
     a, app = boot("a", "app")
     create_servers(a)
