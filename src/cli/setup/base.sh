@@ -341,6 +341,7 @@ json_strings() { grep -o "\"$1\":\"[^\"]*\"" | cut -d '"' -f 4 || :; }
 # Definitions for jq programs that read instances or alerts, whose author is admin, local:TOKEN or remote:TOKEN.
 jq_authors='
     def token: .author // "" | split(":")[1];
+    def invitation: select(startswith("host-")) | ltrimstr("host-") | split(".")[0]; # from a token
     def is_remote: .author // "" | startswith("remote:");
     def is_of_local_agent: .host_name and (is_remote | not);'
 

@@ -111,8 +111,8 @@ add_last_heard() { # HEARD_HOSTS
 
 # Prints NAME CLIENT VERSION RESOLVER HOST_NAME for each agent with a host's token.
 list_agents() {
-    as_admin hosts --json 2>/dev/null | jq -r '.[] | select(.token | startswith("host-"))
-        | "\(.token | ltrimstr("host-") | split(".")[0]) \(.client) \(.version // "-") \(.resolver) \(.name)"' || :
+    as_admin hosts --json 2>/dev/null |
+        jq -r "$jq_authors"'.[] | "\(.token | invitation) \(.client) \(.version // "-") \(.resolver) \(.name)"' || :
 }
 
 # Prints NAME VERSION for each node that responds.

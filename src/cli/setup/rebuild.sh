@@ -106,9 +106,8 @@ list_starting_services() { as_admin ls --json | jq -r '[.[] | select(.states.sta
 # the NAME of an invitation. HOST_NAME is "-" unless an agent has given one that can identify its host.
 list_leasing_hosts() {
     jq -r "$jq_authors"'
-        def invitation: token // "" | select(startswith("host-")) | ltrimstr("host-") | split(".")[0];
         def host_name: .host_name // "-" | ascii_downcase | sub("^localhost$"; "-");
-        .services[] | select(.lease) | "\(invitation) \(host_name)"' "$restoring" |
+        .services[] | select(.lease) | "\(token // "" | invitation) \(host_name)"' "$restoring" |
         sort -u | grep -v -f <(list_hosts | awk '$2 == "server" { print "^" $1 " " }') || :
 }
 
