@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/array.h"
 #include "base/buf.h"
@@ -608,13 +609,13 @@ static void keep_labelled(struct reply *instances, const char *label)
     instances->n = n_kept;
 }
 
-/* Orders services by their name, and instances by their service and ID. */
+/* Orders services by their name, and instances and overrides by their service and ID. Drained hosts come last. */
 static int compare_items(const void *a, const void *b)
 {
-    static const char *const fields[] = {"name", "service", "id"};
+    static const char *const fields[] = {"name", "host", "service", "id"};
     int order = 0;
     for (size_t i = 0; i < ARRAY_LEN(fields) && order == 0; i++)
-        order = strcmp(reply_field_text(a, fields[i], ""), reply_field_text(b, fields[i], ""));
+        order = strcasecmp(reply_field_text(a, fields[i], ""), reply_field_text(b, fields[i], ""));
     return order;
 }
 
@@ -669,7 +670,7 @@ int cli_cmd_ls(struct cli *cli, struct args *a)
         keep_labelled(&list, request.service.label);
     if (request.kind == LS_INSTANCES && list.n > 0)
         is_cluster = owners_fetch(cli, request.service.name, &list);
-    if (request.kind != LS_OVERRIDES && list.n > 1)
+    if (list.n > 1)
         qsort(list.items, list.n, sizeof(*list.items), compare_items);
 
     if (cli->is_json)

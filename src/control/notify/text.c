@@ -252,13 +252,18 @@ static void add_events(struct line *l, const struct notify_message *m)
         add(l, "%" PRIu32 " hosts %ssilent", m->n_silent_hosts, m->is_repeat ? "still " : "");
 }
 
-/* Returns how much of a summary that is too long fits before "...". The cut follows a whole word, unless that is far
- * away, as within a long name. */
+/* Returns how much of a summary that is too long fits before "...". The cut follows a whole phrase, or else a whole
+ * word, unless that is far away, as within a long name. */
 static int shortened_len(const char *text)
 {
     const int room = NOTIFY_SUMMARY_MAX - sizeof("...");
+    const int prefix_len = (int)strcspn(text, ":");
+    for (int len = room; len > prefix_len; len--)
+        if (text[len] == ',')
+            return len;
+
     for (int len = room; len > room - WORD_MAX; len--)
-        if (strchr(" ,:;", text[len]) != NULL && strchr(" ,:;", text[len - 1]) == NULL)
+        if (text[len] == ' ')
             return len;
     return room;
 }

@@ -126,6 +126,9 @@ def test_ls_sorts_by_name_and_id(server):
     assert first_column() == sorted(names) + ["web"]
     assert first_column("web") == sorted(names)
     assert first_column("--host", "10.0.0.5") == sorted(names) + ["web"] * len(names)
+    for name in names:
+        s.call("OVERRIDE", "web", name, "WEIGHT", 2)
+    assert [override["id"] for override in json.loads(s.cli("ls", "--json", "--overrides").stdout)] == sorted(names)
     assert [instance["id"] for instance in json.loads(s.cli("ls", "--json", "web").stdout)] == sorted(names)
 
 

@@ -114,7 +114,7 @@ def assert_command(s, over_http, command, from_cli):
 def in_order_of(model, listing):
     """`rollcall ls` sorts what the server lists in any order."""
     def identity(item):
-        return item.get("name"), item.get("service"), item.get("id")
+        return item.get("name"), item.get("host"), item.get("service"), item.get("id")
 
     return sorted(listing, key=lambda item: list(map(identity, model)).index(identity(item)))
 
@@ -129,7 +129,8 @@ def test_instances_checks_and_regions(s):
     assert_same(service["regions"], resp(s, 3, "REGIONS", "web"), resp(s, 2, "REGIONS", "web"), service["regions"])
     on_host = get(s, "/v1/host-instances/10.1.0.3")
     assert_command(s, on_host, ["HOST", "10.1.0.3"], in_order_of(on_host, cli(s, "ls", "--host", "10.1.0.3")))
-    assert_command(s, get(s, "/v1/overrides"), ["OVERRIDE"], cli(s, "ls", "--overrides"))
+    overrides = get(s, "/v1/overrides")
+    assert_command(s, overrides, ["OVERRIDE"], in_order_of(overrides, cli(s, "ls", "--overrides")))
 
 
 def test_services_alerts_and_silences(s):

@@ -433,8 +433,8 @@ def test_overrides_survive_crashes_and_a_restore_of_etcd(cluster, tmp_path):
     c.etcd.ctl("snapshot", "save", str(tmp_path / "etcd.db"))
     override(c[1], c[0])
     c[0].call("HOST", "10.9.9.9", "DRAIN")  # Its value in etcd is empty.
-    expected = [{"host": "10.9.9.9"}, {"host": "2001:db8::2", "reason": "disk"},
-                {"service": "web", "id": "a", "weight": 7, "priority": 2}]
+    expected = [{"service": "web", "id": "a", "weight": 7, "priority": 2},
+                {"host": "10.9.9.9"}, {"host": "2001:db8::2", "reason": "disk"}]
     keys = [f"/rollcall/settings/override/{key}" for key in ("host/10.9.9.9", "host/2001:db8::2", "instance/web/a")]
     assert c.etcd.keys("/rollcall/settings/") == keys and len(c.etcd.keys("/rollcall/instances/")) == 2
     assert "override_set  web a  weight=7  token=anonymous" in c[0].cli("events").stdout

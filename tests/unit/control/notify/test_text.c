@@ -126,7 +126,7 @@ static void summary_of_several_services(void **state)
     assert_summary(&m, "web, db +1: 1 down, 4 instances critical");
     events[0].service = events[2].service = events[3].service = events[1].service;
     m.n_services = 12;
-    assert_summary(&m, "a-service-with-a-long-name +11: 1 down, 4 instances...");
+    assert_summary(&m, "a-service-with-a-long-name +11: 1 down...");
     for (int i = 0; i < 4; i++)
         events[i].service = "a-service-with-a-name-of-28-";
     assert_summary(&m, "12 services: 1 down, 4 instances critical");
