@@ -453,6 +453,14 @@ static bool process_updates(struct core *c, size_t max, const struct loop_time *
     return false;
 }
 
+/* Returns true until the instance's host name has addresses, or has failed to resolve. A probe would ask the system's
+ * resolver meanwhile, and could test another address than the one that will be served. */
+static bool awaits_addresses(const struct core *c, const struct instance *i)
+{
+    const struct host_instances *hosts = c->deps.host_instances;
+    return i->is_unresolved && hosts != NULL && host_instances_error(hosts, i) == NULL;
+}
+
 /* Starts a batch of the probes that are due. */
 static void start_probes(struct core *c, const struct loop_time *t)
 {
@@ -460,7 +468,10 @@ static void start_probes(struct core *c, const struct loop_time *t)
     struct probe_job jobs[PROBE_BATCH];
     size_t n = health_due(c->deps.health, t->now_ms, jobs, PROBE_BATCH);
     for (size_t i = 0; i < n; i++)
-        core_start_probe(c, &jobs[i]);
+        if (awaits_addresses(c, jobs[i].instance))
+            health_postpone(c->deps.health, jobs[i].probe, t->now_ms);
+        else
+            core_start_probe(c, &jobs[i]);
 }
 
 static void run_suspicion_task(struct core *c, struct suspicion_task *task, const struct loop_time *t)

@@ -74,6 +74,9 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
  * ignored: the status is CHECK_NONE, the instance was removed, or its checks or address changed. */
 bool health_done(struct health *h, uint64_t probe, const struct probe_result *result, uint64_t now_ms,
                  struct event *ev);
+/* Takes back a probe from health_due that was not started. It is due again once the instance's host name has addresses,
+ * or after a second. */
+void health_postpone(struct health *h, uint64_t probe, uint64_t now_ms);
 /* Notes that a running probe costs more than a plain one. That counts against the budget if it is true of the check's
  * next probe too. Ignores an unknown probe. */
 void health_set_cost(struct health *h, uint64_t probe, enum probe_cost cost);

@@ -320,9 +320,8 @@ static bool search_local(struct search *s, const struct snapshot_domain *d, cons
         return search_static(s, name, tmpl);
 
     s->found.is_service = true;
-    if (m.node == &instance_node)
-        return search_instance(s, m.member->instance);
-    return search_members(s, m.node);
+    bool has_address = m.node == &instance_node ? search_instance(s, m.member->instance) : search_members(s, m.node);
+    return has_address || fail(s, NO_RECORDS); /* The instance's own host name may be unresolved. */
 }
 
 /* Adds the addresses of a name in this cluster's own subdomain, which never leads to a cluster's subdomain again. */

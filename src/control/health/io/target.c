@@ -38,6 +38,18 @@ static bool is_configured(const struct probe_target *t, const struct probe_job *
     return is_service_check && names_port && names_host;
 }
 
+/* Returns whether the check names the instance's host name, and must therefore connect to the address that is served.
+ * The system's resolver may return another: for this host's own name, it prefers the loopback entry in /etc/hosts.
+ * Any other name with several addresses is left to it, so that the probe can try them all. */
+static bool names_instance(const struct probe_target *t, const struct probe_job *job)
+{
+    const struct address_set *served = job->resolved;
+    if (served == NULL || strcasecmp(t->host, job->spec->more->host) != 0)
+        return false;
+    bool is_this_host = is_own(t, t->instance) && !host_is_loopback(t->instance);
+    return is_this_host || served->n_v4 + served->n_v6 == 1;
+}
+
 void target_init(struct probe_target *t, const struct probe_job *job, const struct guard *guard)
 {
     const struct check_spec *check = job->check_spec;
@@ -64,6 +76,10 @@ void target_init(struct probe_target *t, const struct probe_job *job, const stru
         t->reach = REACH_SERVERS;
     else
         t->reach = author_reach(spec_author(job->spec));
+
+    /* This comes last, because it does not change who has chosen the host. */
+    if (names_instance(t, job))
+        t->is_instance = true;
 }
 
 const char *target_denial(const struct probe_target *t, const char *address, uint16_t port)

@@ -16,7 +16,7 @@ struct probe_target {
     uint64_t client; /* hash of the author's token, or of the service for an administrator */
     uint16_t port;
     bool has_large_token;   /* see struct probe_job */
-    bool is_instance;       /* The check names no host. */
+    bool is_instance;       /* The check names no host, or the instance's own host name. */
     bool replaces_loopback; /* The check has mode=consul, and the instance is on another host. */
 };
 
@@ -32,8 +32,8 @@ const char *target_filter(const void *target, const struct sockaddr *to);
  * probe can no longer reach rollcall or etcd, and keeps any access to loopback only if that server is on this host. */
 void target_redirected(struct probe_target *t, const char *address);
 /* Returns what to connect to for `host`, which is t->host or the host of a redirect. That is the instance's address if
- * `host` stands for the instance: as the default host of the check, or as a loopback host in Consul's mode. Otherwise
- * it is `host` itself. */
+ * `host` stands for the instance: as the default host of the check, as its host name, or as a loopback host in Consul's
+ * mode. Otherwise it is `host` itself. */
 const char *target_address(const struct probe_target *t, const char *host);
 /* Returns whether connecting to `host` needs a name lookup. */
 bool target_needs_lookup(const struct probe_target *t, const char *host);

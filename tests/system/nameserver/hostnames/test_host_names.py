@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import struct
+import threading
 import time
 
 import dns.message
@@ -16,7 +17,7 @@ import hosts
 from http_client import http_request
 from http_target import HttpTarget
 from upstream import Upstream, failed, found
-from waiting import wait_until
+from waiting import TIMEOUT_S, wait_until
 
 
 class Zone:
@@ -148,6 +149,36 @@ def test_own_full_name_gets_the_address_in_dns(server_with_hosts_file):
         for n, (name, address) in enumerate(expected.items()):
             s.call("REGISTER", f"s{n}", name, 80)
             wait_for(s, f"s{n}", address)
+
+
+@pytest.mark.parametrize("host", ["", "Debian.example"])
+@pytest.mark.parametrize("listener, verdict", [("127.0.0.5", "passing"), ("127.0.1.1", "critical")])
+def test_first_probe_of_the_own_full_name_tests_the_address_in_dns(server_with_hosts_file, host, listener, verdict):
+    may_respond = threading.Event()
+
+    def respond(query):
+        may_respond.wait(TIMEOUT_S)
+        return found(query, "127.0.0.5")
+
+    with Upstream(respond) as u, HttpTarget(listener) as target:
+        s = server_with_hosts_file(u.address)
+        for kind in "http", "tcp":
+            check = f"{kind}://{host}:{target.port} interval=1h"
+            s.call("REGISTER", kind, "debian.example", target.port, "CHECK", check)
+        s.call("REGISTER", "later", listener, target.port, "CHECK", "tcp://")
+        wait_for(s, "later", listener)
+        may_respond.set()
+        wait_until(lambda: all(listed(s, kind)["state"] != "starting" for kind in ("http", "tcp")))
+        assert [listed(s, kind)["state"] for kind in ("http", "tcp")] == [verdict] * 2
+
+
+def test_checks_run_although_the_name_has_no_address(server):
+    with Upstream(Zone(blocked=["0.0.0.0"])) as u, HttpTarget() as target:
+        s = server(options={"forward.upstreams": u.address})
+        names = ["missing.example", "blocked.example", "missing.service.local", "service.local", "i.s0.service.local"]
+        for n, name in enumerate(names):
+            s.call("REGISTER", f"s{n}", name, 80, "ID", "i", "CHECK", f"tcp://127.0.0.1:{target.port} interval=1h")
+        wait_until(lambda: all(listed(s, f"s{n}")["state"] == "passing" for n in range(len(names))))
 
 
 @pytest.mark.parametrize("outcome", ["NXDOMAIN", "NOERROR", "SERVFAIL", "REFUSED", "no server"])
