@@ -4,6 +4,8 @@
  * alert even without a reload. */
 #include "daemon/file_alert.h"
 
+#include <stdio.h>
+
 #include "base/io/clock.h"
 #include "base/io/timer.h"
 #include "base/minmax.h"
@@ -11,7 +13,10 @@
 
 #define REMEDY          "see `sudo rollcall doctor` or the log on the server's host"
 #define START_WILL_FAIL "is invalid or unreadable, so the next start will fail; " REMEDY
-#define PAUSE_FACTOR    200 /* Loading blocks the control thread, so a pause this many times as long follows it. */
+#define NEEDS_AGENT                                                                                                    \
+    "needs the agent for a script check, but none on the server's host serves it; see the agent's log there, or "      \
+    "start it: sudo systemctl enable --now rollcall-agent"
+#define PAUSE_FACTOR 200 /* Loading blocks the control thread, so a pause this many times as long follows it. */
 
 static void load_files_again(struct server *s)
 {
@@ -48,14 +53,7 @@ static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
     struct server *s = CONTAINER_OF(timer, struct server, file_alert.timer);
     uint64_t start_ms = clock_mono_ms();
     judge(s);
-
-    /* Not at startup, because the agent starts after the server. */
-    const char *unserved_file = modules_status(&s->modules).unserved_file;
-    if (s->file_alert.reason.code == 0 && unserved_file != NULL)
-        err_set(&s->file_alert.reason, ERR_BADARG,
-                "%.120s has a script check, but no agent on the server's host serves it; run there: "
-                "sudo systemctl enable --now rollcall-agent",
-                unserved_file);
+    s->file_alert.has_waited = true;
 
     uint64_t pause_ms = (clock_mono_ms() - start_ms) * PAUSE_FACTOR;
     timer_restart_from_now(loop, timer, MAX(pause_ms, INVALID_FILE_WAIT_MS));
@@ -73,17 +71,20 @@ void file_alert_self_check(struct server *s)
     const struct module_status status = modules_status(&s->modules);
     if (!a->has_failed_reload && status.invalid_file == NULL && status.unserved_file == NULL) {
         a->reason.code = 0;
+        a->has_waited = false;
         ev_timer_stop(s->loop, &a->timer);
     } else if (!ev_is_active(&a->timer)) {
         timer_restart_from_now(s->loop, &a->timer, INVALID_FILE_WAIT_MS);
     }
 
-    if (a->reason.code == 0 && status.unserved_file != NULL)
-        return; /* During the wait, an alert from before a restart must not count as resolved. */
-
-    const struct condition c = {.subject = "configuration",
-                                .severity = SEVERITY_WARNING,
-                                .updates_reason = true,
-                                .reason = a->reason.code != 0 ? a->reason.text : NULL};
+    char text[2 * ERR_TEXT_MAX];
+    struct condition c = {.subject = "configuration", .severity = SEVERITY_WARNING, .updates_reason = true};
+    if (a->reason.code != 0) {
+        c.reason = a->reason.text;
+    } else if (status.unserved_file != NULL) {
+        snprintf(text, sizeof(text), "%.120s " NEEDS_AGENT, status.unserved_file);
+        c.reason = text;
+        c.is_tentative = !a->has_waited; /* Also at startup, because the agent starts after the server. */
+    }
     alerting_delegate(s->alerting, &c);
 }

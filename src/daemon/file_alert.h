@@ -13,7 +13,8 @@ struct server;
 struct file_alert {
     struct ev_timer timer;  /* runs while a file may be invalid */
     bool has_failed_reload; /* The files have not loaded since a reload failed. */
-    struct err reason;      /* Its code is 0 while there is no alert. */
+    bool has_waited;        /* The timer has expired since all files were last in order. */
+    struct err reason;      /* names an invalid file; its code is 0 if there is none */
 };
 
 /* Call once the service files have been read. One that is invalid then raises the alert without a delay. */

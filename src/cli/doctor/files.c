@@ -105,7 +105,8 @@ static void check_unserved_file(struct doctor *d)
         return;
     buf_puts(&d->advice, "On the server's host, run: sudo systemctl enable --now rollcall-agent\n"
                          "If the agent is running there, see: sudo journalctl -u rollcall-agent -n 20\n");
-    doctor_report(d, DOCTOR_ERROR, "%s has a script check, but no agent on the server's host serves it", path);
+    doctor_report(d, DOCTOR_ERROR, "%s needs the agent for a script check, but none on the server's host serves it",
+                  path);
 }
 
 void doctor_files(struct doctor *d)

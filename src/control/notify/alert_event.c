@@ -272,6 +272,8 @@ void alert_tracker_condition(struct alert_tracker *tracker, const struct conditi
     }
 
     struct alert *alert = alerts_find(&tracker->alerts, NULL, c->subject);
+    if (c->is_tentative && !is_raised(alert))
+        return;
     if (c->reason != NULL && is_raised(alert) && c->severity > alert->severity) {
         alert->severity = c->severity;
         alert->notified = 0; /* The notifiers that received the warning must receive this too. */

@@ -113,6 +113,7 @@ struct condition {
     bool is_removed;      /* the component no longer exists; `reason` must be NULL */
     bool has_new_cause;   /* `reason` replaces that of an alert that is already raised */
     bool updates_reason;  /* the same, but without an event, because only details may have changed */
+    bool is_tentative;    /* `reason` keeps an alert raised, such as one from before a restart, but raises none */
     uint64_t excluded;    /* mask of the notifiers through which another node reports the condition */
     const char *reason;   /* description of the fault, or NULL if the component is healthy */
 };

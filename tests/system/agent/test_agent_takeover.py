@@ -8,6 +8,7 @@ import pytest
 
 from agent_site import catch_up, put, served, wait_served
 from listing import listed
+from ports import free_port
 from waiting import stays, wait_until
 
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="needs root"), pytest.mark.seconds(90)]
@@ -51,8 +52,9 @@ def events(s):
 
 
 @pytest.mark.extended
-def test_the_services_stay_and_the_alert_returns_after_a_restart(lone_host, server, start_agent, files):
-    s = server(options={"registry.services_dir": files, "store.type": "sqlite"})
+def test_the_services_stay_and_the_alert_continues_after_a_restart(lone_host, server, start_agent, files, tmp_path):
+    s = server(config=f"[notify ops]\ntype = exec\ncommand = /usr/bin/tee -a {tmp_path}/received\ngroup_wait = 10ms\n",
+               options={"registry.services_dir": files, "store.type": "sqlite"}, dns=f"127.0.0.1:{free_port()}")
     add_script(s, files, WEB, CACHE)
     catch_up(s, files, "marker")
     assert all_served(s)
@@ -62,8 +64,11 @@ def test_the_services_stay_and_the_alert_returns_after_a_restart(lone_host, serv
     assert "site.json" in reason and REMEDY in reason
     assert all_served(s)
 
-    s.restart()
-    wait_until(lambda: alert(s) == [reason])
+    wait_until(lambda: (tmp_path / "received").exists() and REMEDY in (tmp_path / "received").read_text())
+    for restart in s.replace, s.restart:
+        restart()
+        wait_until(lambda: alert(s) == [reason])
+        assert len(events(s)) == 1 and not served(s, "web")
     start_agent(s)
     wait_until(lambda: all_served(s) and not alert(s))
 
