@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/hash.h"
@@ -40,20 +41,27 @@ static void format_path(const char *path, char out[SQLITE_PATH_MAX])
     snprintf(out, SQLITE_PATH_MAX, "%s.lock", path);
 }
 
+bool sqlite_lock_is_present(const char *path)
+{
+    char lock_path[SQLITE_PATH_MAX];
+    struct stat st;
+    format_path(path, lock_path);
+    return stat(lock_path, &st) == 0 && st.st_size > 0;
+}
+
 void sqlite_lock_create(const char *path)
 {
+    if (sqlite_lock_is_present(path))
+        return;
     char lock_path[SQLITE_PATH_MAX];
     format_path(path, lock_path);
     int fd = open(lock_path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-    if (fd >= 0)
-        close(fd);
-}
+    if (fd < 0)
+        return;
 
-bool sqlite_lock_exists(const char *path)
-{
-    char lock_path[SQLITE_PATH_MAX];
-    format_path(path, lock_path);
-    return access(lock_path, F_OK) == 0;
+    if (ftruncate(fd, PID_LINE_LEN) == 0) /* Unlike a write, this succeeds on a full disk. */
+        (void)fsync(fd);
+    close(fd);
 }
 
 int sqlite_lock_take(const char *path, bool is_read_only, int *fd, struct err *e)

@@ -14,9 +14,10 @@ struct sqlite_commit_mark {
     uint64_t registry_id, commit_number;
 };
 
-/* Creates the lock file of the database at `path` if it is missing. Leaves errors for sqlite_lock_take to report. */
+/* Returns true if the database at `path` has a lock file that is not empty. */
+bool sqlite_lock_is_present(const char *path);
+/* Makes that true, and syncs the file. Leaves errors for sqlite_lock_take to report. */
 void sqlite_lock_create(const char *path);
-bool sqlite_lock_exists(const char *path);
 /* Locks the database with this real path, without waiting, and sets *fd, which the caller closes. If `is_read_only` and
  * the lock file cannot be opened, succeeds with -1. Returns 0, ERR_IO, or ERR_UNAVAILABLE if another server has it. */
 int sqlite_lock_take(const char *path, bool is_read_only, int *fd, struct err *e) MUST_CHECK;

@@ -279,7 +279,7 @@ static int lock_and_inspect(struct sqlite_database *d, const char *path, struct 
         return sqlite_path_error(d->path, e);
 
     d->is_read_only = sqlite_database_check_writable(d->path, &d->write_error) != 0;
-    bool lacks_lock_file = !is_new && !sqlite_lock_exists(d->path);
+    bool lacks_lock_file = !is_new && !sqlite_lock_is_present(d->path);
     rc = sqlite_lock_take(d->path, d->is_read_only, &d->lock_fd, e);
     if (rc != 0)
         return rc;

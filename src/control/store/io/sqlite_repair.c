@@ -173,6 +173,18 @@ static int keep_original(const char *path, struct err *e)
     return 0;
 }
 
+/* SQLite deletes the WAL of a file that it takes for empty, although the WAL may hold the only remaining rows. */
+static int keep_orphaned_wal(const char *path, struct err *e)
+{
+    struct stat st;
+    bool is_empty = stat(path, &st) == 0 && st.st_size <= 1; /* It ignores a single byte. */
+    if (!is_empty || !sqlite_has_wal(path))
+        return 0;
+    char wal_path[SQLITE_PATH_MAX];
+    snprintf(wal_path, sizeof(wal_path), "%s-wal", path);
+    return keep_original(wal_path, e);
+}
+
 /* Makes the changes to the directory of `path` durable. */
 static int sync_directory(const char *path, struct err *e)
 {
@@ -210,7 +222,9 @@ int sqlite_repair(const char *path, uint64_t registry_id, struct err *e)
 {
     struct repair r = {.path = path, .registry_id = registry_id};
     snprintf(r.new_path, sizeof(r.new_path), "%s.new", path);
-    int rc = open_original(&r, e);
+    int rc = keep_orphaned_wal(path, e);
+    if (rc == 0)
+        rc = open_original(&r, e);
     if (rc == 0)
         rc = sqlite_rows_refuse_newer(r.original, path, e);
     if (rc == 0)

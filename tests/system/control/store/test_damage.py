@@ -145,11 +145,13 @@ def test_remnant_of_a_database_is_refused_and_kept(server):
     assert pathlib.Path(f"{database(s)}.damaged").read_bytes() == whole[:4096]
 
 
-@pytest.mark.parametrize("has_lock_file", [True, False])
-def test_empty_file_is_refused_until_it_is_repaired(server, has_lock_file):
+@pytest.mark.parametrize("lock_file", ["intact", "empty", "missing"])
+def test_empty_file_is_refused_until_it_is_repaired(server, lock_file):
     s = stopped_with_an_instance(server)
     os.truncate(database(s), 0)
-    if not has_lock_file:
+    if lock_file == "empty":
+        os.truncate(f"{database(s)}.lock", 0)
+    elif lock_file == "missing":
         os.unlink(f"{database(s)}.lock")
     for _ in range(2):  # systemd starts it again.
         with pytest.raises(ServerError, match="is damaged.*rollcalld --repair"):
@@ -160,11 +162,23 @@ def test_empty_file_is_refused_until_it_is_repaired(server, has_lock_file):
     assert addresses(s) == ["10.0.0.2"]
 
 
+def test_repair_keeps_the_wal_of_an_empty_file(server):
+    s = server(options=SQLITE)
+    register(s, 1)
+    s.kill()
+    wal = pathlib.Path(f"{database(s)}-wal").read_bytes()
+    os.truncate(database(s), 0)
+    assert "repaired" in repair(s).stdout
+    assert pathlib.Path(f"{database(s)}-wal.damaged").read_bytes() == wal
+    s.restart()
+
+
 def start_until_a_file_has(s, n_bytes):
     env = {**os.environ, "GCOV_PREFIX": s.path("coverage")}  # The limit would damage the shared coverage data.
     done = subprocess.run(["prlimit", f"--fsize={n_bytes}", "--core=0", *s.command], capture_output=True,
                           env=env, timeout=TIMEOUT_S, check=False)
-    assert done.returncode != 0 and database(s).exists()
+    assert done.returncode != 0 and os.path.exists(f"{database(s)}.lock")
+    assert database(s).exists() or n_bytes == 0
 
 
 def test_unfinished_start_after_a_removal_is_a_first_start(server):
