@@ -1,6 +1,7 @@
 """A service's name leads to no other machine, and waits for no other name server, on a host with a search domain."""
 
 import json
+import re
 import shutil
 
 import dns.rcode
@@ -177,6 +178,23 @@ def test_doctor_finds_a_wildcard_that_rollcall_cannot_stop(site, record):
     assert "TXT record for service.local.corp.example " in first and "service.consul.corp.example" in second
     site.host.run(ENABLE)
     assert advice() == []
+
+
+def test_doctors_advice_ends_a_wildcard_in_a_zone_of_the_server(site, tmp_path):
+    def advised_names():
+        return re.findall(r"TXT record for (\S+)", site.host.attempt(f"rollcall -s {SERVER}:5380 doctor").stdout)
+
+    zone = f"$TTL 60\n* A {WILDCARD}\n"
+    config = f"[dns]\ndomain = service.lan, corp.example\nzone_file = , {tmp_path}/corp\n"
+    (tmp_path / "corp").write_text(zone)
+    site.start_server(config)
+    connect(site, "server")
+    assert advised_names() == ["service.lan.corp.example", "corp.example.corp.example"]
+
+    (tmp_path / "corp").write_text(zone + 'service.lan TXT "-"\ncorp.example TXT "-"\n')
+    site.start_server(config)
+    assert advised_names() == [] and site.resolves("shop.corp.example.", WILDCARD)
+    assert site.resolves("web.service.lan.corp.example.") and site.resolves("web.corp.example.corp.example.")
 
 
 def test_doctor_refers_to_advice_about_the_resolver_only_if_it_has_some(site):
