@@ -26,6 +26,7 @@ def act_as_node(thief, server, token):
 
 
 def test_init_ignores_a_web_proxy(boot):
+    """etcdctl honours the variable from version 3.5 on, as in Debian 13."""
     [a] = boot("a")
     a.env["https_proxy"] = "http://127.0.0.1:9"
     create_servers(a)

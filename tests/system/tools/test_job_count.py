@@ -38,6 +38,6 @@ def test_the_smallest_limit_decides(tmp_path, processors, available_gb, cgroups,
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
 
-    printed = subprocess.check_output(["unshare", "--mount", "sh", "-c", COUNT, source_path("contrib/packages.sh")],
-                                      cwd=tmp_path, env={"PATH": os.environ["PATH"], "OMP_NUM_THREADS": str(processors)})
-    assert int(printed) == expected
+    command = ["unshare", "--mount", "sh", "-c", COUNT, source_path("contrib/packages.sh")]
+    environment = {"PATH": os.environ["PATH"], "OMP_NUM_THREADS": str(processors)}
+    assert int(subprocess.check_output(command, cwd=tmp_path, env=environment)) == expected
