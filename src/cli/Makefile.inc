@@ -83,12 +83,16 @@ libcli_a_SOURCES = \
 	src/cli/export/static_records.h \
 	src/cli/input/endpoint.c \
 	src/cli/input/endpoint.h \
+	src/cli/input/host.c \
+	src/cli/input/host.h \
 	src/cli/input/instance.c \
 	src/cli/input/instance.h \
 	src/cli/input/service.c \
 	src/cli/input/service.h \
 	src/cli/input/suggest.c \
 	src/cli/input/suggest.h \
+	src/cli/instance_port.c \
+	src/cli/instance_port.h \
 	src/cli/json.c \
 	src/cli/json.h \
 	src/cli/keepalive.c \
@@ -101,6 +105,8 @@ libcli_a_SOURCES = \
 	src/cli/overrides.h \
 	src/cli/owners.c \
 	src/cli/owners.h \
+	src/cli/probation.c \
+	src/cli/probation.h \
 	src/cli/rankings.c \
 	src/cli/rankings.h \
 	src/cli/registrar.c \

@@ -2,17 +2,22 @@
  * another host. Only the node that owns an instance knows when it was probed, and is asked if that matters. */
 #include "cli/disruption.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/io/clock.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
+#include "cli/instance_port.h"
 #include "client/cmdline/screen.h"
 #include "model/registry/override/override.h"
 #include "platform/net/socket_address.h"
 
 #define SETTLE_MS 10000 /* how long an instance must have lasted if a crash loop is likely */
+
+static const char closed_port[] = "its port refuses connections; if a redirect or a firewall causes that, give it a "
+                                  "check or the metadata " PORT_CHECK_KEY "=no";
 
 /* Some instances of a listing, which it borrows. */
 struct instance_subset {
@@ -70,14 +75,6 @@ static bool passes_checks(const struct reply *instance)
     return true;
 }
 
-static bool any_is_up(struct instance_subset s)
-{
-    for (size_t i = 0; i < s.n; i++)
-        if (is_up(s.items[i]))
-            return true;
-    return false;
-}
-
 static bool list_has(const struct reply *list, const char *label)
 {
     for (size_t i = 0; i < list->n; i++)
@@ -93,7 +90,8 @@ bool disruption_is_on_this_host(const struct disruption_scope *scope, const stru
     if (address_parse(text, &address, NULL) != 0)
         return false;
     if (host_is_loopback(text)) /* Every host has that address, but a file is on the server's. */
-        return reply_field_text(instance, "file", NULL) != NULL && host_is_loopback(strrchr(scope->host, '@') + 1);
+        return reply_field_text(instance, "file", NULL) != NULL &&
+               host_is_loopback(strrchr(scope->host.items[0], '@') + 1);
 
     const struct ip_endpoint at = ip_endpoint_of(!address.has_v4, address.has_v4 ? address.v4 : address.v6, 1);
     return (address.has_v4 || address.has_v6) && socket_address_is_own(&at);
@@ -138,18 +136,51 @@ static const struct reply *owners_view(struct assessment *a, const struct reply 
     return instance;
 }
 
-/* Returns whether the instance works, and notes it if only its grade says so. */
-static bool confirm_working(struct assessment *a, const struct reply *listed)
+/* Returns whether the instance is up, and its port is not known to be closed. */
+static bool may_serve(struct assessment *a, const struct reply *instance)
 {
-    const struct reply *instance = is_up(listed) ? owners_view(a, listed) : listed;
+    return is_up(instance) && !instance_port_is_closed(owners_view(a, instance), a->scope->is_server_here);
+}
+
+static const char *describe_state(const struct reply *instance)
+{
+    return reply_field_text(instance, "finding_text", reply_field_text(instance, "state", ""));
+}
+
+/* Returns why the instance does not work, until the next call, or NULL. Notes it if only its grade says that it does. */
+static const char *find_obstacle(struct assessment *a, const struct reply *listed)
+{
+    if (!is_up(listed))
+        return describe_state(listed);
+    if (a->scope->is_wary && !is_settled(listed))
+        return "it has only just registered";
+
+    const struct reply *instance = owners_view(a, listed);
     if (!is_up(instance))
-        return false;
+        return describe_state(instance);
     if (reply_field(instance, "probed") != NULL)
-        return reply_field_is_true(instance, "probed");
+        return reply_field_is_true(instance, "probed") ? NULL : "no probe has passed since its drain";
+    if (instance_port_is_closed(instance, a->scope->is_server_here))
+        return closed_port;
+
     screen_text(buf_separate(&a->out->unproven, ", "), a->service);
     buf_putc(&a->out->unproven, ' ');
     screen_text(&a->out->unproven, id_of(instance));
-    return true;
+    return NULL;
+}
+
+/* Returns a check whose latest result is a failure other than a timeout, which overload can cause, or else NULL. */
+static const struct reply *find_failed_check(const struct reply *instance)
+{
+    const struct reply *checks = reply_field_list(instance, "checks");
+    for (size_t k = 0; k < checks->n; k++) {
+        const struct reply *check = &checks->items[k];
+        enum failure_kind kind = failure_kind_parse(reply_field_text(check, "failure", ""));
+        bool has_failed = kind != FAILURE_NONE || strcmp(reply_field_text(check, "status", ""), "critical") == 0;
+        if (has_failed && kind != FAILURE_TIMEOUT && reply_field(check, "tag") == NULL)
+            return check;
+    }
+    return NULL;
 }
 
 static void add_awaited(struct assessment *a, const char *id, const char *condition)
@@ -167,26 +198,83 @@ static void add_awaited(struct assessment *a, const char *id, const char *condit
     buf_putc(&a->out->exceptions, ' ');
 }
 
+/* Records whether a released instance works, and any failure. Returns why it does not work, as find_obstacle does. */
+static const char *examine_released(struct assessment *a, const struct reply *listed)
+{
+    struct disruption_target *target = disruption_find_target(a->out, a->service, id_of(listed));
+    const char *obstacle = find_obstacle(a, listed);
+    const struct reply *instance = owners_view(a, listed);
+    const struct reply *check = find_failed_check(instance);
+
+    if (obstacle == closed_port)
+        CSTR_COPY(target->failure, "its port has refused a connection");
+    else if (check != NULL)
+        snprintf(target->failure, sizeof(target->failure), "%s: %s", reply_field_text(check, "check", ""),
+                 reply_field_text(check, "output", "failed"));
+    else if (!is_up(listed) && !reply_field_is_true(listed, "served"))
+        CSTR_COPY(target->failure, describe_state(listed));
+
+    if (obstacle == NULL && check != NULL)
+        obstacle = "its latest probe has failed";
+    target->is_working = obstacle == NULL;
+    target->has_port = instance_port_init(&target->port, listed, a->scope->is_server_here);
+    return obstacle;
+}
+
 /* Awaits the service unless one of the candidates works, or there is none. */
 static void await_one_of(struct assessment *a, struct instance_subset candidates)
 {
+    const bool examines_all = a->question == DISRUPTION_IS_RELEASED;
     const struct reply *example = NULL;
-    for (size_t i = 0; i < candidates.n; i++) {
-        bool is_trusted = !a->scope->is_wary || is_settled(candidates.items[i]);
-        if (is_trusted && confirm_working(a, candidates.items[i]))
-            return;
-        if (example == NULL || is_up(candidates.items[i]))
-            example = candidates.items[i];
+    char reason[ERR_TEXT_MAX];
+    bool has_working = false;
+
+    for (size_t i = 0; i < candidates.n && (examines_all || !has_working); i++) {
+        const struct reply *instance = candidates.items[i];
+        const char *obstacle = examines_all ? examine_released(a, instance) : find_obstacle(a, instance);
+        has_working |= obstacle == NULL;
+        if (obstacle != NULL && (example == NULL || is_up(instance))) {
+            example = instance;
+            CSTR_COPY(reason, obstacle);
+        }
     }
-    if (example == NULL)
-        return;
-    if (is_up(example) && a->scope->is_wary && !is_settled(example))
-        add_awaited(a, id_of(example), "it has only just registered");
-    else if (is_up(example))
-        add_awaited(a, id_of(example), "no probe has passed since its drain");
-    else
-        add_awaited(a, id_of(example),
-                    reply_field_text(example, "finding_text", reply_field_text(example, "state", "")));
+    if (example != NULL && !has_working)
+        add_awaited(a, id_of(example), reason);
+}
+
+/* Returns the argument of --host that ends the drain of the instance's host, from the reply to OVERRIDE, or NULL. */
+static const char *find_host_drain(const struct reply *overrides, const struct reply *instance)
+{
+    const char *keeper = strrchr(reply_field_text(instance, "keeper", ""), '@');
+    for (size_t i = 0; i < overrides->n; i++) {
+        const char *key = reply_field_text(&overrides->items[i], "host", "");
+        const char *at = strrchr(key, '@');
+        bool has_address = check_tags_contain(reply_field_text(instance, "address", ""), at != NULL ? at + 1 : key);
+        bool has_keeper = at != NULL && cstr_equal(at, keeper);
+        if (has_address || has_keeper || label_equal(reply_field_text(instance, "node", "-"), key))
+            return key;
+    }
+    return NULL;
+}
+
+/* Awaits the service, and names the command that ends the drain of this other instance. */
+static void await_end_of_drain(struct assessment *a, const struct reply *instance)
+{
+    struct buf reason = {0};
+    if (reply_field(instance, "host_drain") == NULL) {
+        buf_printf(&reason, "it is drained; to end that, run `rollcall drain --off --wait %s %s`", a->service,
+                   id_of(instance));
+    } else {
+        struct reply overrides;
+        cli_fetch_optional(a->cli, "OVERRIDE", NULL, &overrides);
+        const char *key = find_host_drain(&overrides, instance);
+        buf_printf(&reason, "its host is drained; to end that, run `rollcall drain --off --wait --host %s`",
+                   key != NULL ? key : "ADDRESS");
+        reply_fini(&overrides);
+    }
+    add_awaited(a, id_of(instance), buf_cstr(&reason));
+    a->out->awaits_drain = true;
+    buf_fini(&reason);
 }
 
 /* Awaits the service if the end of a drain could serve a target on the strength of a pass from before its restart. */
@@ -224,11 +312,17 @@ static bool is_first_holder(struct instance_subset s, size_t index, const char *
     return true;
 }
 
-static void note_emptied(struct assessment *a, struct instance_subset targets, struct instance_subset others)
+static void note_empty_service(struct assessment *a, struct instance_subset others)
+{
+    for (size_t i = 0; i < others.n; i++)
+        if (may_serve(a, others.items[i]))
+            return;
+    screen_text(buf_separate(&a->out->emptied, ", "), a->service);
+}
+
+static void note_emptied_tags(struct assessment *a, struct instance_subset targets, struct instance_subset others)
 {
     struct buf *out = &a->out->emptied;
-    if (!any_is_up(others))
-        screen_text(buf_separate(out, ", "), a->service);
     for (size_t i = 0; i < targets.n; i++) {
         const struct reply *tags = reply_field_list(targets.items[i], "check_tags");
         for (size_t k = 0; k < tags->n; k++) {
@@ -253,19 +347,21 @@ static bool match_exception(struct assessment *a)
     return is_excepted;
 }
 
-/* Returns a target of the service that is up, or was before the drain, or else NULL. One that has yet to be probed may
- * be the only instance that works, so its grade suffices here. */
+/* Returns a target of the service that may be serving requests, or was before the drain, or else NULL. That includes one
+ * that has yet to be probed, because it may be the only instance that works. */
 static const struct disruption_target *find_needed_target(const struct assessment *a)
 {
     const struct disruption *d = a->before != NULL ? a->before : a->out;
     for (size_t i = 0; i < d->n_targets; i++)
-        if (d->targets[i].is_up && label_equal(d->targets[i].service, a->service))
+        if (d->targets[i].is_needed && label_equal(d->targets[i].service, a->service))
             return &d->targets[i];
     return NULL;
 }
 
-/* `others` are undrained. If the question is DISRUPTION_IS_RELEASED, `targets` have no operator's drain. */
-static void judge_service(struct assessment *a, struct instance_subset targets, struct instance_subset others)
+/* `others` are undrained, and `drained` is another instance with an operator's drain, or NULL. If the question is
+ * DISRUPTION_IS_RELEASED, `targets` have no such drain. */
+static void judge_service(struct assessment *a, struct instance_subset targets, struct instance_subset others,
+                          const struct reply *drained)
 {
     if (a->question == DISRUPTION_MAY_RELEASE) {
         await_new_probes(a, targets);
@@ -278,24 +374,29 @@ static void judge_service(struct assessment *a, struct instance_subset targets, 
         return;
     }
 
-    note_emptied(a, targets, others);
     const struct disruption_target *needed = find_needed_target(a);
-    if (needed != NULL && others.n == 0)
-        add_awaited(a, needed->id, "it is the last one in service");
-    else if (needed != NULL)
+    if (needed == NULL)
+        note_empty_service(a, others);
+    else if (others.n > 0)
         await_one_of(a, others);
+    else if (drained != NULL)
+        await_end_of_drain(a, drained);
+    else
+        add_awaited(a, needed->id, "it is the last one in service");
+    note_emptied_tags(a, targets, others);
 }
 
 static void add_target(struct assessment *a, const struct reply *instance)
 {
-    struct disruption *d = a->out;
-    d->targets = xreallocarray(d->targets, d->n_targets + 1, sizeof(*d->targets));
-    struct disruption_target *target = &d->targets[d->n_targets++];
+    struct disruption_target *target = disruption_add_target(a->out);
     CSTR_COPY(target->service, a->service);
     CSTR_COPY(target->id, id_of(instance));
-    target->is_up = is_up(instance);
+    target->is_needed = a->question == DISRUPTION_MAY_DRAIN && may_serve(a, instance);
     target->has_own_drain = reply_field_is_true(instance, "draining");
-    d->n_undrained += !is_drained(instance);
+    if (is_drained(instance))
+        CSTR_COPY(target->failure, "it is drained");
+    else
+        a->out->n_undrained++;
 }
 
 /* Judges a->service, whose targets have the `n` IDs. Sorts these. */
@@ -312,26 +413,29 @@ static int assess_service(struct assessment *a, const char **ids, size_t n)
     struct instance_subset others = {.items = xcalloc(listing.n + 1, sizeof(*others.items))};
     bool selects_by_address = a->scope->is_self && a->scope->service != NULL;
     size_t n_earlier = a->out->n_targets;
+    const struct reply *drained = NULL;
     for (size_t i = 0; i < listing.n; i++) {
         const struct reply *instance = &listing.items[i];
         const char *id = id_of(instance);
+        bool is_restarting = reply_field_is_true(instance, "stopping");
         if (bsearch(&id, ids, n, sizeof(*ids), cstr_compare_items) != NULL ||
             (selects_by_address && disruption_is_on_this_host(a->scope, instance))) {
             add_target(a, instance);
-            bool is_restarting = reply_field_is_true(instance, "stopping");
             if (a->question != DISRUPTION_IS_RELEASED || !is_drained(instance) || is_restarting)
                 targets.items[targets.n++] = instance;
         } else if (!is_drained(instance)) {
             others.items[others.n++] = instance;
+        } else if (!is_restarting) {
+            drained = instance;
         }
     }
 
     bool is_excepted = match_exception(a);
-    bool has_left_host = a->scope->host != NULL && n > 0 && a->out->n_targets == n_earlier;
+    bool has_left_host = a->scope->host.n > 0 && n > 0 && a->out->n_targets == n_earlier;
     if (!is_excepted && has_left_host && a->question == DISRUPTION_IS_RELEASED)
         add_awaited(a, ids[0], "it has just left");
     else if (!is_excepted)
-        judge_service(a, targets, others);
+        judge_service(a, targets, others, drained);
 
     free(targets.items);
     free(others.items);
@@ -362,8 +466,9 @@ static int await_lost_services(struct assessment *a, const struct reply *listing
 {
     struct override_host host;
     struct reply alerts;
-    const char *token_end = strchr(a->scope->host, '@');
-    if (override_host_parse(token_end != NULL ? token_end + 1 : a->scope->host, &host, NULL) != 0)
+    const char *key = a->scope->host.items[0];
+    const char *token_end = strchr(key, '@');
+    if (override_host_parse(token_end != NULL ? token_end + 1 : key, &host, NULL) != 0)
         return CLI_OK;
     int status = cli_request(a->cli, (const char *const[]){"ALERTS"}, 1, REPLY_LIST, &alerts);
     if (status != CLI_OK)
@@ -397,16 +502,34 @@ static int assess_on_host(struct assessment *a, const struct reply *listing)
     return status;
 }
 
-/* Judges the selected service of the host, or else each one. Its listing keeps the instances of a service together. */
+static int compare_services(const void *a, const void *b)
+{
+    return strcmp(service_of(a), service_of(b));
+}
+
+/* Lists the instances of the host by service. One that several keys select appears as often. */
+static int list_host(struct assessment *a, struct reply *out)
+{
+    *out = (struct reply){.type = REPLY_LIST};
+    for (size_t k = 0; k < a->scope->host.n; k++) {
+        struct reply part;
+        int status = cli_request(a->cli, (const char *const[]){"HOST", a->scope->host.items[k]}, 2, REPLY_LIST, &part);
+        if (status != CLI_OK)
+            return status;
+        reply_trim_padding(&part);
+        reply_move_items(out, &part);
+    }
+    if (out->n > 1)
+        qsort(out->items, out->n, sizeof(*out->items), compare_services);
+    return CLI_OK;
+}
+
+/* Judges the selected service of the host, or else each one. */
 static int assess_host(struct assessment *a)
 {
     struct reply listing;
-    int status = cli_request(a->cli, (const char *const[]){"HOST", a->scope->host}, 2, REPLY_LIST, &listing);
-    if (status != CLI_OK)
-        return status;
-    reply_trim_padding(&listing);
-
-    if (a->scope->service != NULL)
+    int status = list_host(a, &listing);
+    if (status == CLI_OK && a->scope->service != NULL)
         status = assess_on_host(a, &listing);
     for (size_t i = 0; a->scope->service == NULL && i < listing.n && status == CLI_OK; i++) {
         if (cstr_equal(a->service, service_of(&listing.items[i])))
@@ -428,7 +551,7 @@ static int assess(struct assessment a)
     a.waited_ms = clock_mono_ms() - a.scope->start_ms;
     *a.out = (struct disruption){.n_targets = 0};
 
-    int status = a.scope->host != NULL ? assess_host(&a) : assess_service(&a, &id, 1);
+    int status = a.scope->host.n > 0 ? assess_host(&a) : assess_service(&a, &id, 1);
     reply_fini(&a.nodes);
     free(a.is_unreachable);
     return status;
@@ -445,6 +568,21 @@ int disruption_reassess(struct cli *cli, const struct disruption_scope *scope, c
 {
     return assess((struct assessment){
         .cli = cli, .scope = scope, .question = DISRUPTION_MAY_DRAIN, .before = before, .out = out});
+}
+
+struct disruption_target *disruption_find_target(const struct disruption *d, const char *service, const char *id)
+{
+    for (size_t i = 0; i < d->n_targets; i++)
+        if (label_equal(d->targets[i].service, service) && label_equal(d->targets[i].id, id))
+            return &d->targets[i];
+    return NULL;
+}
+
+struct disruption_target *disruption_add_target(struct disruption *d)
+{
+    d->targets = xreallocarray(d->targets, d->n_targets + 1, sizeof(*d->targets));
+    d->targets[d->n_targets] = (struct disruption_target){.is_needed = false};
+    return &d->targets[d->n_targets++];
 }
 
 void disruption_fini(struct disruption *d)

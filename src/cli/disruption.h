@@ -1,21 +1,23 @@
 /* Works out what a drain does to the services that it affects, for `rollcall drain --wait`.
  *
  * An instance works if its grade is up, and its checks have passed since its last drain ended. If that cannot be known,
- * the grade alone decides. See "rollcall drain" in docs/design/cli.md. */
+ * the grade decides, unless its port refuses connections. See "rollcall drain" in docs/design/cli.md. */
 #ifndef CLI_DISRUPTION_H
 #define CLI_DISRUPTION_H
 
 #include "base/buf.h"
 #include "cli/cli.h"
-#include "model/spec/spec.h"
+#include "cli/input/host.h"
+#include "control/health/io/port_check.h"
 
 #define DISRUPTION_EXCEPTED_MAX 256
 
 /* Selects the targets: the instances to drain or to release. The strings are borrowed. */
 struct disruption_scope {
-    const char *host;         /* an argument of HOST, or NULL for one instance */
+    struct host_keys host;    /* none for one instance */
     const char *service, *id; /* of that instance; with a host, NULL or its only service to select */
     bool is_self;             /* The host is this one. */
+    bool is_server_here;      /* The server runs on this host. */
     const char *excepted[DISRUPTION_EXCEPTED_MAX]; /* services to disregard */
     size_t n_excepted;
     bool is_wary;      /* A drain has been undone, so a new instance may be in a crash loop, and must settle. */
@@ -24,7 +26,15 @@ struct disruption_scope {
 
 struct disruption_target {
     char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];
-    bool is_up, has_own_drain;
+    bool is_needed; /* It may be serving requests. */
+    bool has_own_drain;
+
+    /* Only for DISRUPTION_IS_RELEASED, and not for an excepted service. */
+    bool is_working;
+    char failure[ERR_TEXT_MAX]; /* a refused connection, a check that fails other than by a timeout, its absence from
+                                   DNS, or "" */
+    bool has_port;              /* `port` is prepared. */
+    struct port_check port;
 };
 
 /* Each buffer is text for people, with commas between its items. */
@@ -37,6 +47,7 @@ struct disruption {
     struct buf exceptions; /* the options that would skip them, each followed by a space */
     struct buf unproven;   /* the instances that count as working because of their grade alone */
     struct buf emptied;    /* the services and check tags in which only targets are up, if any instance is */
+    bool awaits_drain;     /* Ending another drain would give an awaited service an instance. */
     bool is_matched[DISRUPTION_EXCEPTED_MAX]; /* for each excepted service, whether it has a target */
 };
 
@@ -55,6 +66,10 @@ int disruption_reassess(struct cli *cli, const struct disruption_scope *scope, c
                         struct disruption *out);
 /* Returns whether an item of a listing has an address of this host, whichever token or file it comes from. */
 bool disruption_is_on_this_host(const struct disruption_scope *scope, const struct reply *instance);
+/* Returns the target, or NULL. */
+struct disruption_target *disruption_find_target(const struct disruption *d, const char *service, const char *id);
+/* Appends a zeroed target, which invalidates pointers to the others. */
+struct disruption_target *disruption_add_target(struct disruption *d);
 void disruption_fini(struct disruption *d);
 
 #endif

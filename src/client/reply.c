@@ -267,6 +267,17 @@ void reply_trim_padding(struct reply *list)
         list->n--;
 }
 
+void reply_move_items(struct reply *list, struct reply *from)
+{
+    if (from->n > 0) {
+        list->items = xreallocarray(list->items, list->n + from->n, sizeof(*list->items));
+        memcpy(list->items + list->n, from->items, from->n * sizeof(*list->items));
+        list->n += from->n;
+        from->n = 0;
+    }
+    reply_fini(from);
+}
+
 bool reply_is_error(const struct reply *r, const char *code)
 {
     return r->type == REPLY_ERROR && ascii_has_prefix(r->text, code);

@@ -45,6 +45,8 @@ int reply_read_head(struct reply_source *s, struct reply *out, size_t *n, struct
 void reply_fini(struct reply *r);
 /* Removes the nulls with which the server pads a long list whose items were removed while it was being sent. */
 void reply_trim_padding(struct reply *list);
+/* Appends the items of `from`, which may have any type, to `list`, and frees `from`. */
+void reply_move_items(struct reply *list, struct reply *from);
 /* Returns true for an error reply that starts with `code`, such as "NOAUTH". */
 bool reply_is_error(const struct reply *r, const char *code);
 /* Returns true for an UNAVAILABLE error. It is temporary, and another cluster node may be able to serve the request. */

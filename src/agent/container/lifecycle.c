@@ -266,7 +266,7 @@ struct lifecycle_verdict lifecycle_verdict(const struct container_lifecycle *l)
         v.output = l->state.health_text;
     } else {
         v.health = CHECK_PASSING;
-        v.output = "the container is running";
+        v.output = CONTAINER_RUNS;
     }
     return v;
 }

@@ -15,23 +15,37 @@
 #include "cli/disruption.h"
 #include "cli/input/endpoint.h"
 #include "cli/input/instance.h"
+#include "cli/probation.h"
 #include "model/spec/spec.h"
 #include "client/machine.h"
 #include "client/own_address.h"
 #include "platform/net/socket_address.h"
 
-#define MAX_WAIT_DEFAULT_MS 300000
-#define POLL_MS             500
+#define MAX_WAIT_DEFAULT_MS    300000
+#define MIN_HEALTHY_DEFAULT_MS 10000
+#define POLL_MS                500
 
-enum { KEY_OFF = 1, KEY_WAIT, KEY_MAX_WAIT, KEY_EXCEPT, KEY_FORCE, KEY_HOST, KEY_SELF, KEY_ONLY, KEY_REASON };
+enum {
+    KEY_OFF = 1,
+    KEY_WAIT,
+    KEY_MAX_WAIT,
+    KEY_MIN_HEALTHY,
+    KEY_EXCEPT,
+    KEY_FORCE,
+    KEY_HOST,
+    KEY_SELF,
+    KEY_ONLY,
+    KEY_REASON
+};
 
 const struct arg_row drain_options[] = {
     {KEY_OFF, 0, "off", NULL, "stop draining and return the instance to service"},
     {KEY_WAIT, 'w', "wait", NULL, "wait until it is safe to stop the instance; with --off, until it works"},
     {KEY_MAX_WAIT, 0, "max-wait", "DURATION", "fail if no working instance appears in this time (default: 5m)"},
+    {KEY_MIN_HEALTHY, 0, "min-healthy", "DURATION", "with --off, how long it must keep working (default: 10s)"},
     {KEY_EXCEPT, 0, "except", "SERVICE", "let --wait disregard this service, even its last instance; may be repeated"},
     {KEY_FORCE, 0, "force", NULL, "drain at once, and wait only until cached DNS responses have expired"},
-    {KEY_HOST, 0, "host", "ADDRESS", "drain all instances on a host, including those that register later"},
+    {KEY_HOST, 0, "host", "HOST", "drain the instances at an address or host name, also those that register later"},
     {KEY_SELF, 0, "self", NULL, "drain this host's own instances, with the token that registers them"},
     {KEY_ONLY, 0, "only", "SERVICE", "with --self or --host, drain only the host's instances of this service"},
     {KEY_REASON, 0, "reason", "TEXT", "reason for draining the host"},
@@ -42,11 +56,10 @@ struct drain_request {
     const char *host; /* NULL to drain `instance` */
     struct endpoint_operand host_buffer;
     struct instance_operand instance;
-    char own_host[KEEPER_MAX + 1]; /* what --self stands for in HOST */
     const char *only, *reason;
     struct disruption_scope scope;
-    uint64_t max_wait_ms;
-    bool is_off, should_wait, is_forced, has_max_wait;
+    uint64_t max_wait_ms, min_healthy_ms;
+    bool is_off, should_wait, is_forced, has_max_wait, has_min_healthy;
     bool is_undo; /* With is_off, it spares the targets that were drained already. */
 };
 
@@ -74,6 +87,13 @@ static int set_only(struct cli *cli, struct drain_request *request, const char *
     return CLI_OK;
 }
 
+static int read_duration(struct cli *cli, const char *option, const char *value, uint64_t *out_ms)
+{
+    if (duration_parse(value, out_ms) != 0)
+        return cli_usage(cli, "invalid %s \"%s\": expected a duration such as 30s or 5m", option, value);
+    return CLI_OK;
+}
+
 static int read_option(struct cli *cli, int key, const char *value, struct drain_request *request)
 {
     switch (key) {
@@ -85,9 +105,10 @@ static int read_option(struct cli *cli, int key, const char *value, struct drain
         break;
     case KEY_MAX_WAIT:
         request->has_max_wait = true;
-        if (duration_parse(value, &request->max_wait_ms) != 0)
-            return cli_usage(cli, "invalid --max-wait \"%s\": expected a duration such as 30s or 5m", value);
-        break;
+        return read_duration(cli, "--max-wait", value, &request->max_wait_ms);
+    case KEY_MIN_HEALTHY:
+        request->has_min_healthy = true;
+        return read_duration(cli, "--min-healthy", value, &request->min_healthy_ms);
     case KEY_EXCEPT:
         return add_exception(cli, &request->scope, value);
     case KEY_FORCE:
@@ -139,6 +160,8 @@ static int parse_options(struct cli *cli, struct args *a, struct drain_request *
         return cli_usage(cli, "--off and --force cannot be combined");
     if (!request->should_wait && (request->has_max_wait || request->scope.n_excepted > 0))
         return cli_usage(cli, "--max-wait and --except require --wait");
+    if (request->has_min_healthy && !(request->is_off && request->should_wait))
+        return cli_usage(cli, "--min-healthy requires --off and --wait");
     bool drains_host = request->host != NULL && request->only == NULL && !request->is_off;
     if (request->reason != NULL && !drains_host)
         return cli_usage(cli, "--reason requires --host or --self, and cannot be combined with --off or --only");
@@ -149,7 +172,7 @@ static int parse_options(struct cli *cli, struct args *a, struct drain_request *
 
 /* Finds the TOKEN@HOST of --self at a server that cannot list "@ADDRESS". Such a server names it when it rejects an
  * address that is not the client's. */
-static int ask_own_host(struct cli *cli, char out[KEEPER_MAX + 1])
+static int ask_own_host(struct cli *cli, char out[ADDRESS_TEXT_MAX])
 {
     static const char advice[] = "use --host ";
     struct reply r;
@@ -159,7 +182,7 @@ static int ask_own_host(struct cli *cli, char out[KEEPER_MAX + 1])
     const char *found = r.type == REPLY_ERROR ? strstr(r.text, advice) : NULL;
     if (found == NULL)
         return cli_check("HOST", REPLY_ERROR, &r);
-    snprintf(out, KEEPER_MAX + 1, "%s", found + strlen(advice));
+    snprintf(out, ADDRESS_TEXT_MAX, "%s", found + strlen(advice));
     reply_fini(&r);
     return CLI_OK;
 }
@@ -167,23 +190,28 @@ static int ask_own_host(struct cli *cli, char out[KEEPER_MAX + 1])
 /* Completes request->scope, so that it selects what the drain will. */
 static int find_targets(struct cli *cli, struct drain_request *request)
 {
-    struct client c;
-    request->scope.service = request->host != NULL ? request->only : request->instance.service;
-    request->scope.id = request->instance.id;
-    request->scope.host = request->scope.is_self ? request->own_host : request->host;
-    if (request->host == NULL)
-        return instance_resolve_id(cli, &request->instance);
-    if (!request->scope.is_self)
-        return CLI_OK;
+    struct disruption_scope *scope = &request->scope;
+    scope->service = request->host != NULL ? request->only : request->instance.service;
+    scope->id = request->instance.id;
 
+    struct client c;
     int status = cli_open(cli, &c);
     if (status != CLI_OK)
         return status;
-    request->own_host[0] = '@';
-    client_local_address(&c, request->own_host + 1);
+    char server[CLIENT_ADDRESS_MAX], own[CLIENT_ADDRESS_MAX];
+    client_server_address(&c, server);
+    client_local_address(&c, own);
     bool can_list = client_may_use(&c, FEATURE_OWN_LISTING);
     client_close(&c);
-    return can_list ? CLI_OK : ask_own_host(cli, request->own_host);
+    scope->is_server_here = own_address_is_local(server);
+
+    if (request->host == NULL)
+        return instance_resolve_id(cli, &request->instance);
+    if (!scope->is_self)
+        return CLI_OK;
+    scope->host.n = 1;
+    snprintf(scope->host.items[0], sizeof(scope->host.items[0]), "@%s", own);
+    return can_list ? CLI_OK : ask_own_host(cli, scope->host.items[0]);
 }
 
 static bool is_accounted_for(const struct disruption_scope *scope, const struct disruption *d, const char *service,
@@ -192,10 +220,7 @@ static bool is_accounted_for(const struct disruption_scope *scope, const struct 
     for (size_t i = 0; i < scope->n_excepted; i++)
         if (label_equal(scope->excepted[i], service))
             return true;
-    for (size_t i = 0; i < d->n_targets; i++)
-        if (label_equal(d->targets[i].service, service) && label_equal(d->targets[i].id, id))
-            return true;
-    return false;
+    return disruption_find_target(d, service, id) != NULL;
 }
 
 static int verify_address_is_covered(struct cli *cli, const struct disruption_scope *scope, const struct disruption *d,
@@ -270,18 +295,26 @@ static int drain_instance(struct cli *cli, struct drain_request *request, struct
     return instance_request(cli, &request->instance, argv, request->is_off ? 4 : 3, REPLY_NUMBER, out);
 }
 
-/* Starts or ends the drain of a host, and stores the server's number in `out`. Warns if that is 0, which means that the
- * host has no instances or was not drained, and when draining by host name. Returns an exit status. */
+/* Starts or ends the drain of each key of a host, and stores the largest reply in `out`. Warns if that is 0, which
+ * means that the host has no instances or was not drained, and about a name without an address. */
 static int drain_host(struct cli *cli, const struct drain_request *request, struct reply *out)
 {
-    const char *const argv[] = {"HOST", request->host, request->is_off ? "OFF" : "DRAIN", request->reason};
-    int status = cli_request(cli, argv, request->reason != NULL ? 4 : 3, REPLY_NUMBER, out);
-    if (status != CLI_OK)
-        return status;
+    const struct host_keys *keys = &request->scope.host;
+    *out = (struct reply){.type = REPLY_NUMBER};
+    for (size_t k = 0; k < keys->n; k++) {
+        const char *const argv[] = {"HOST", keys->items[k], request->is_off ? "OFF" : "DRAIN", request->reason};
+        struct reply r;
+        int status = cli_request(cli, argv, request->reason != NULL ? 4 : 3, REPLY_NUMBER, &r);
+        if (status != CLI_OK)
+            return status;
+        out->number = MAX(out->number, r.number);
+        reply_fini(&r);
+    }
+
     if (out->number == 0)
         cli_fail(CLI_OK, "warning: host %s %s", request->host,
                  request->is_off ? "was not drained" : "has no instances");
-    if (!request->is_off && host_name_is_valid(request->host))
+    if (!request->is_off && host_name_is_valid(keys->items[0]))
         cli_fail(CLI_OK, "warning: a name does not cover instances registered by IP address; also drain the address");
     return CLI_OK;
 }
@@ -413,7 +446,7 @@ static void warn_of_unmatched(const struct disruption_scope *scope, const struct
 
 static void announce_wait(const struct drain_request *request, struct disruption *d, const char *awaited)
 {
-    if (request->is_off)
+    if (request->is_off || d->awaits_drain)
         cli_fail(CLI_OK, "waiting for %s", awaited);
     else
         cli_fail(CLI_OK, "waiting for %s; to drain anyway, add %sor --force", awaited, buf_cstr(&d->exceptions));
@@ -528,8 +561,6 @@ static int try_drain(struct cli *cli, struct drain_request *request, const struc
     if (*is_done && after.emptied.len > 0)
         fprintf(cli->is_json ? stderr : stdout, "drained; now empty or without a working instance: %s\n",
                 buf_cstr(&after.emptied));
-    else if (*is_done && after.n_targets == 0 && !request->scope.is_self)
-        print_success(cli, "drained, but no instance matches");
     else if (*is_done)
         print_success(cli, "safe to stop");
     disruption_fini(&after);
@@ -570,6 +601,12 @@ static int release_and_await(struct cli *cli, struct drain_request *request)
     print_result(cli, request, result, true);
 
     status = await_services(cli, request, DISRUPTION_IS_RELEASED, &d);
+    if (status == CLI_OK && request->min_healthy_ms > 0 && d.released.len > 0) {
+        char time[DURATION_TEXT_MAX];
+        cli_fail(CLI_OK, "waiting %s to see that %s keeps working; --min-healthy changes that time",
+                 duration_format(request->min_healthy_ms, time), buf_cstr(&d.released));
+        status = probation_watch(cli, &request->scope, &d, request->min_healthy_ms);
+    }
     if (status == CLI_OK && request->only != NULL && d.n_undrained == 0)
         status = cli_fail(CLI_REFUSED, "still out of service, because the host is drained too");
     else if (status == CLI_OK && !cli->is_json && d.released.len > 0)
@@ -583,13 +620,41 @@ static int release_and_await(struct cli *cli, struct drain_request *request)
     return status;
 }
 
+/* Finds the keys of --host. A guarded drain of an unknown host would be a false "safe to stop". The end of a drain
+ * waits for an unknown name instead, because the host may be booting. */
+static int find_host(struct cli *cli, struct drain_request *request, bool is_guarded)
+{
+    struct host_keys *keys = &request->scope.host;
+    int status = host_keys_find(cli, request->host, request->is_off, keys);
+    if (status != CLI_OK || keys->is_known || !is_guarded)
+        return status;
+    if (!request->is_off)
+        return cli_fail(CLI_REFUSED,
+                        "%s matches no instance, agent or node, so nothing was drained; see `rollcall hosts`, or add "
+                        "--force",
+                        request->host);
+    if (!host_name_is_valid(request->host))
+        return CLI_OK;
+
+    cli_fail(CLI_OK, "waiting for %s to register", request->host);
+    while (status == CLI_OK && !keys->is_known && !is_overdue(request)) {
+        (void)poll(NULL, 0, POLL_MS);
+        status = host_keys_find(cli, request->host, true, keys);
+    }
+    return status;
+}
+
 int cli_cmd_drain(struct cli *cli, struct args *a)
 {
-    struct drain_request request = {.scope.start_ms = clock_mono_ms(), .max_wait_ms = MAX_WAIT_DEFAULT_MS};
+    struct drain_request request = {.scope.start_ms = clock_mono_ms(),
+                                    .max_wait_ms = MAX_WAIT_DEFAULT_MS,
+                                    .min_healthy_ms = MIN_HEALTHY_DEFAULT_MS};
     int status = parse_options(cli, a, &request);
+    bool is_guarded = request.should_wait && !request.is_forced;
     if (status == CLI_OK && request.host == NULL)
         status = instance_find(cli, a->operands, a->n_operands, &request.instance);
-    bool is_guarded = request.should_wait && !request.is_forced;
+    else if (status == CLI_OK && !request.scope.is_self)
+        status = find_host(cli, &request, is_guarded);
     if (status == CLI_OK && (is_guarded || request.only != NULL))
         status = find_targets(cli, &request);
     if (status != CLI_OK)

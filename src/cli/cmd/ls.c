@@ -7,7 +7,6 @@
 #include "base/array.h"
 #include "base/buf.h"
 #include "base/duration.h"
-#include "base/xalloc.h"
 #include "base/text/ascii.h"
 #include "cli/cmd/table.h"
 #include "cli/input/endpoint.h"
@@ -536,13 +535,7 @@ static void append_expired(const struct cli *cli, struct reply *list)
 {
     struct reply down;
     cli_fetch_optional(cli, "EXPLAIN", NULL, &down);
-    if (down.n > 0) {
-        list->items = xrealloc(list->items, (list->n + down.n) * sizeof(*list->items));
-        memcpy(list->items + list->n, down.items, down.n * sizeof(*list->items));
-        list->n += down.n;
-        down.n = 0; /* The list owns the items now. */
-    }
-    reply_fini(&down);
+    reply_move_items(list, &down);
 }
 
 static void request_host(struct ls_request *request, const char *text)

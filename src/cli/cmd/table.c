@@ -103,7 +103,7 @@ const struct cli_command cli_commands[] = {
     {
         .heading = "steer traffic",
         .name = "drain",
-        .usage = "[--off] [--wait] [OPTIONS] SERVICE ID | --host ADDRESS | --self",
+        .usage = "[--off] [--wait] [OPTIONS] SERVICE ID | --host HOST | --self",
         .summary = "remove an instance or host from DNS responses but keep it registered",
         .details = "Prints the number of seconds until all cached responses that contain the instance have expired.\n"
                    "--wait never takes a service's last working instance, unless you add --except or --force.\n"

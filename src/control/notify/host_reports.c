@@ -18,6 +18,7 @@
 #include "control/notify/tracker.h"
 #include "model/registry/host_name.h"
 #include "model/registry/kv.h"
+#include "model/registry/override/override.h"
 #include "model/registry/token/token.h"
 
 #define WORD_MAX       63
@@ -186,6 +187,12 @@ static bool is_present(const struct host_reports *all, const struct report_recor
     return now_ms(all) < h->present_until_ms || now_s(all) < h->saved.present_until_s || has_renewed_instances(all, h);
 }
 
+/* The report of such a host outlasts its agent, so that `drain --off` finds the address by the name. */
+static bool is_drained(const struct host_reports *all, const struct report_record *h)
+{
+    return registry_is_host_drained(all->deps.registry, h->saved.address);
+}
+
 static void note_presence(const struct host_reports *all, struct report_record *h)
 {
     h->present_until_ms = now_ms(all) + ABSENT_MS;
@@ -342,8 +349,18 @@ int host_reports_put(struct host_reports *all, const struct reporter *from, cons
 void host_reports_remove(struct host_reports *all, const struct reporter *from)
 {
     struct report_record *h = record_of(all, from);
-    if (h != NULL)
+    if (h == NULL)
+        return;
+    if (!is_drained(all, h)) {
         delete_record(all, h);
+        return;
+    }
+
+    h->present_until_ms = h->saved.present_until_s = h->saved.fault_s = 0;
+    h->saved.lookup = LOOKUP_UNKNOWN;
+    h->saved.has_invalid_file = false;
+    if (list_is_empty(&h->unsaved))
+        list_push(&all->unsaved, &h->unsaved);
 }
 
 void host_reports_expect(struct host_reports *all, const struct reporter *from)
@@ -518,7 +535,7 @@ static void judge(struct host_reports *all, bool is_leader)
         } else if (may_be_present(all, h)) {
             count_lookup(all, h, &counts);
             judge_name(all, h);
-        } else if (is_leader && now_ms(all) >= h->departure_ms) {
+        } else if (is_leader && now_ms(all) >= h->departure_ms && !is_drained(all, h)) {
             delete_record(all, h);
         }
     }
@@ -584,7 +601,7 @@ static void visit_older_agent(const struct host_reports *all, const struct host_
 void host_reports_each(const struct host_reports *all, listed_host_fn *visit, void *arg)
 {
     MAP_FOR_EACH (const struct report_record, h, &all->records, node) {
-        if (!is_present(all, h))
+        if (!is_present(all, h) && !is_drained(all, h))
             continue;
         const struct saved_report *s = &h->saved;
         const struct listed_host host = {.from = {s->token, h->host, h->holder},

@@ -52,7 +52,8 @@ void host_reports_free(struct host_reports *all);                            /* 
  * ERR_LIMIT. */
 int host_reports_put(struct host_reports *all, const struct reporter *from, const struct host_report *report,
                      const char **name_holder, struct err *e) MUST_CHECK;
-/* Deletes the report of an agent that has stopped on purpose, if there is one. */
+/* Deletes the report of an agent that has stopped on purpose, if there is one. That of a drained host only loses its
+ * faults. */
 void host_reports_remove(struct host_reports *all, const struct reporter *from);
 /* Notes that an agent has started. Its report is deleted unless it sends another, which a release before 2.1 cannot. */
 void host_reports_expect(struct host_reports *all, const struct reporter *from);
@@ -70,7 +71,8 @@ struct listed_host {
     const char *name_holder; /* The address of another host that has this one's name, or NULL. */
 };
 typedef void listed_host_fn(void *arg, const struct listed_host *host);
-/* Calls `visit`, in no order, for each agent that is present and has reported or has instances. */
+/* Calls `visit`, in no order, for each agent that is present and has reported or has instances, and for each drained
+ * host that has reported. */
 void host_reports_each(const struct host_reports *all, listed_host_fn *visit, void *arg);
 
 #endif

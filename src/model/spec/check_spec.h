@@ -22,7 +22,8 @@
 #define CHECK_LABEL_MAX       81
 #define CHECK_SCRIPT_NAME_MAX 63
 #define CHECK_DELEGATED       "agent:" /* followed by CHECK_DELEGATED_CHARS; see check_spec.is_delegated */
-#define CHECK_OF_CONTAINER    CHECK_DELEGATED "health" /* what the agent knows of a container's health */
+#define CHECK_OF_CONTAINER    CHECK_DELEGATED "health"   /* what the agent knows of a container's health */
+#define CONTAINER_RUNS        "the container is running" /* its output if it passes without a HEALTHCHECK */
 #define CHECK_DELEGATED_CHARS "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-._:/[]"
 #define CHECK_PROBE_HEADER    "Rollcall-Probe" /* marks every HTTP probe, so that the HTTP API can reject its writes */
 #define CHECK_DURATION_MAX_MS (49U * 24 * 3600 * 1000) /* of an interval, a TTL or `remove` */

@@ -3,6 +3,10 @@ noinst_LIBRARIES += libnet_tls.a
 libnet_tls_a_SOURCES = \
 	src/platform/net/dial_error.c \
 	src/platform/net/dial_error.h \
+	src/platform/net/hostnet/hostnet.c \
+	src/platform/net/hostnet/hostnet.h \
+	src/platform/net/hostnet/kernel.h \
+	src/platform/net/hostnet/netlink.c \
 	src/platform/net/open_ports.c \
 	src/platform/net/open_ports.h \
 	src/platform/net/peer_user.c \
@@ -40,12 +44,8 @@ libnet_a_SOURCES = \
 	src/platform/net/hostnet/clients.h \
 	src/platform/net/hostnet/default_address.c \
 	src/platform/net/hostnet/default_address.h \
-	src/platform/net/hostnet/hostnet.c \
-	src/platform/net/hostnet/hostnet.h \
-	src/platform/net/hostnet/kernel.h \
 	src/platform/net/hostnet/module.c \
 	src/platform/net/hostnet/module.h \
-	src/platform/net/hostnet/netlink.c \
 	src/platform/net/inherited.c \
 	src/platform/net/inherited.h \
 	src/platform/net/listen.c \

@@ -25,11 +25,18 @@ time.sleep(float(sys.argv[1]))
 socketserver.ThreadingTCPServer.allow_reuse_address = True
 socketserver.ThreadingTCPServer(("", int(sys.argv[2])), Handler).serve_forever()
 """
+SUPERVISOR = """
+import subprocess, sys, time
+crashing = f"import signal; signal.alarm({sys.argv[2]})" + sys.argv[1]
+while True:
+    subprocess.run(["setpriv", "--pdeathsig=KILL", sys.executable, "-c", crashing, "0", sys.argv[3]])
+    time.sleep(0.1)
+"""
 
 
 def responds(address):
     with contextlib.closing(http.client.HTTPConnection(address, PORT, timeout=TIMEOUT_S)) as connection, \
-            contextlib.suppress(ConnectionRefusedError):
+            contextlib.suppress(ConnectionError):
         connection.request("GET", "/")
         return connection.getresponse().status == 200
     return False
@@ -63,6 +70,14 @@ class WebSite(AgentSite):
         self.stop(host)
         with self.hosts[host]:
             self.programs[host] = subprocess.Popen(["python3", "-c", PROGRAM, str(start_s), str(PORT)],
+                                                   stderr=subprocess.DEVNULL)
+        self.callback(self.stop, host)
+
+    def start_crash_loop(self, host, lifetime_s):
+        """Replaces the program by one that crashes after each start, and that returns as quickly as under systemd."""
+        self.stop(host)
+        with self.hosts[host]:
+            self.programs[host] = subprocess.Popen(["python3", "-c", SUPERVISOR, PROGRAM, str(lifetime_s), str(PORT)],
                                                    stderr=subprocess.DEVNULL)
         self.callback(self.stop, host)
 

@@ -12,6 +12,7 @@ import hosts
 from agent_process import server_list
 from agent_site import put, served, wait_served
 from fake_engine import FakeEngine
+from listing import listed
 from source_tree import source_path
 from waiting import wait_until
 from web_site import CHECKS, PORT, WebSite, responds
@@ -126,6 +127,7 @@ def test_a_wrong_image_tag_beside_an_exporter(site):
     for host in A, B:
         engines[host] = site.enter_context(FakeEngine(site.directory / f"engine-{host}"))
         run_container(host)
+        site.listen(host, 9100)
         site.agent(host, {"name": "exporter", "port": 9100}, options=("--engine", engines[host].path))
     wait_served(site.servers[0], "web", A, B)
     with site.without_failed_requests():
@@ -139,6 +141,7 @@ def test_the_only_redis_stays(site):
         site.restart(host, 0)
 
     site.start_web([A, B], CHECKS)
+    site.listen(A, 6379)
     put(site.directory / A, "redis.json", {"name": "redis", "port": 6379})
     wait_served(site.servers[0], "redis", A)
     with site.without_failed_requests():
@@ -178,3 +181,30 @@ def test_a_release_that_changes_a_tag_and_crashes(site):
     site.start_web([A, B], checks=[])
     with site.without_failed_requests():
         assert Play(site, [A, B], IMPATIENT).run(release) == (False, [A])
+
+
+@pytest.mark.parametrize("checks", [CHECKS, []], ids=["HTTP check", "no check"])
+def test_a_release_that_crashes_a_few_seconds_after_each_start(site, checks):
+    site.start_web([A, B], checks)
+    assert Play(site, [A, B]).run(lambda host: site.start_crash_loop(host, 4)) == (False, [A])
+    with site.without_failed_requests(any):
+        assert Play(site, [A, B]).run(lambda host: site.restart(host, 0)) == (True, [A, B])
+
+
+def test_a_dead_release_with_a_new_port(site):
+    def release(host):
+        site.stop(host)
+        put(site.directory / host, "all.json", {"name": "web", "port": PORT + 1})
+        wait_until(lambda: any(i["port"] == PORT + 1 and i["address"] == host for i in listed(site.servers[0], "web")))
+
+    site.start_web([A, B], checks=[])
+    with site.without_failed_requests(any):
+        assert Play(site, [A, B], IMPATIENT).run(release) == (False, [A])
+        assert Play(site, [B], IMPATIENT).run(release) == (False, [])
+
+
+def test_the_first_deployment(site):
+    for host in A, B:
+        site.agent(host, {"name": "web", "port": PORT})
+    wait_served(site.servers[0], "web", A, B)
+    assert Play(site, [A, B]).run(lambda host: site.restart(host, 0)) == (True, [A, B])

@@ -82,25 +82,28 @@ def test_who_may_start_and_end_it(site):
 
 
 def test_waiting_needs_no_further_rights(site):
+    site.listen(A, 1)
     site.cli(A, "app", "register", "web", A, 1, "--ttl", 0)
     site.cli(B, "app", "register", "web", B, 2, "--ttl", 0, "--check", "ttl 1h")
     words = ("drain", "--self", "--wait", "--max-wait", 0)
     assert "nothing was drained" in site.cli(A, "app", *words, check=False).stderr
     assert "NOPERM" in site.cli(A, "reader", *words, check=False).stderr
-    assert "back in service" in site.cli(A, "app", *words, "--off").stdout
+    assert "back in service" in site.cli(A, "app", *words, "--off", "--min-healthy", "1s").stdout
 
 
 def test_waiting_does_not_overlook_another_token_on_the_host(site):
     for host in A, B:
+        site.listen(host, 1)
         site.cli(SERVER, "admin", "register", "web", host, 1, "--ttl", 0)
     words = ("drain", "--self", "--wait", "--max-wait", 0)
     assert f"use --host {A}" in site.cli(A, "app", *words, check=False).stderr
     site.cli(A, "app", *words, "--except", "web")
     site.cli(A, "app", *words, "--only", "web")
-    assert "it is the last one" in site.cli(B, "app", *words, "--only", "web", check=False).stderr
+    assert "it is drained" in site.cli(B, "app", *words, "--only", "web", check=False).stderr
 
 
 def test_waiting_does_not_overlook_another_tokens_instance_of_its_own_service(site):
+    site.listen(A, 1), site.listen(B, 1)
     site.cli(A, "app", "register", "web", A, 1, "--ttl", 0)
     site.cli(B, "app", "register", "web", B, 1, "--ttl", 0)
     site.cli(SERVER, "admin", "register", "web", A, 2, "--ttl", 0)

@@ -24,6 +24,8 @@ SERVER, A, B = (f"{hosts.NETWORK}{n}" for n in (1, 2, 3))
 ONE, TWO, THREE = (f"127.0.0.{n}" for n in (2, 3, 4))
 REFUSED, USAGE = 1, 2
 NO_WAIT = ("--wait", "--max-wait", 0)  # The command fails if it would wait.
+RELEASE = ("--off", *NO_WAIT, "--min-healthy", 0)
+UNTESTED = ("META", "rollcall-port-check", "no")  # The instance works, although nothing listens on its port.
 EMPTY = "drained; now empty or without a working instance: "
 
 
@@ -51,14 +53,14 @@ def test_a_rolling_restart_loses_no_request_and_a_broken_release_stops(site, sta
 
     with site.without_failed_requests(all):
         drain_and_restart(B, start_s)
-        assert site.drain(B, "--off", "--wait").stdout.splitlines()[-1] == "back in service: web"
+        assert site.drain(B, "--off", "--wait", "--min-healthy", "1s").stdout.splitlines()[-1] == "back in service: web"
     with site.without_failed_requests(any):  # A plain --off serves the instance until its next probe.
         for host, seconds in (A, start_s), (B, 3600):
             drain_and_restart(host, seconds)
             site.drain(host, "--off")
         done = site.drain(A, "--wait", "--max-wait", "2s", check=False)
         assert done.returncode == REFUSED and "waiting for another working instance of web" in done.stderr
-        assert site.drain(B, "--off", *NO_WAIT, check=False).returncode == REFUSED
+        assert site.drain(B, *RELEASE, check=False).returncode == REFUSED
 
 
 @pytest.mark.extended
@@ -73,7 +75,7 @@ def test_a_planned_shutdown_needs_force_for_the_last_host(site):
 
 
 def register(s, service, address, *options):
-    s.call("REGISTER", service, address, 80, "ID", address.replace(".", "-"), "TTL", 0, *options)
+    s.call("REGISTER", service, address, 80, "ID", address.replace(".", "-"), "TTL", 0, *UNTESTED, *options)
     return address.replace(".", "-")
 
 
@@ -90,7 +92,7 @@ def waits(s, *words):
         if not drain.stdout():
             assert drain.end() == REFUSED and "nothing was drained" in drain.stderr()
             return True
-    s.cli("drain", "--off", *NO_WAIT, *words, check=False)
+    s.cli("drain", *RELEASE, *words, check=False)
     return False
 
 
@@ -166,8 +168,8 @@ def test_a_crash_loop_is_not_back_in_service(server, lifetime_s):
 def test_a_release_that_crashes_at_its_start_stops_at_the_first_host(server, host):
     s = server()
     register(s, "web", TWO)
-    release = "drain", "--off", *NO_WAIT
-    with CliProcess(s, "register", "--keep", "db", "127.0.0.1", 80) as db:
+    release = "drain", *RELEASE
+    with CliProcess(s, "register", "--keep", "db", "127.0.0.1", 80, "--meta", "rollcall-port-check=no") as db:
         db.wait_line("registered")
         s.cli("drain", *host)
         assert s.cli("run", "--service", "web", "-a", "127.0.0.1", "-p", PORT, "--", "false", check=False).returncode
@@ -225,18 +227,19 @@ def test_a_drain_that_existed_keeps_its_reason(server):
 def test_only_drains_the_instances_of_one_service(server):
     s = server()
     only = "drain", "--host", ONE, "--only", "web"
+    register(s, "redis", ONE)
     assert "no instance of web" in s.cli(*only, *NO_WAIT).stderr
-    assert "an instance to register" in s.cli(*only, "--off", *NO_WAIT, check=False).stderr
+    assert "an instance to register" in s.cli(*only, *RELEASE, check=False).stderr
 
-    register(s, "redis", ONE), register(s, "web", ONE), register(s, "web", TWO)
+    register(s, "web", ONE), register(s, "web", TWO)
     s.call("REGISTER", "web", ONE, 81, "ID", "second", "TTL", 0)
     assert s.cli(*only, *NO_WAIT).stdout.splitlines()[-1] == "safe to stop"
     assert served(s, "web") == [TWO] and served(s, "redis") == [ONE]
-    assert s.cli(*only, "--off", *NO_WAIT).stdout.splitlines()[-1] == "back in service: web"
+    assert s.cli(*only, *RELEASE).stdout.splitlines()[-1] == "back in service: web"
     assert [i["state"] for i in listed(s, "web")] == ["passing"] * 3
 
     s.call("HOST", ONE, "DRAIN")
-    assert s.cli(*only, "--off", *NO_WAIT, check=False).returncode == REFUSED
+    assert s.cli(*only, *RELEASE, check=False).returncode == REFUSED
     s.call("HOST", ONE, "OFF")
 
     s.cli(*only)
@@ -247,7 +250,8 @@ def test_only_drains_the_instances_of_one_service(server):
 
 @pytest.mark.parametrize("own", ["127.0.0.1", pytest.param("::1", marks=pytest.mark.ipv6)])
 def test_self_does_not_overlook_the_files_of_the_server(server, tmp_path, own):
-    put(tmp_path / "services.d", "web.json", [{"name": "web", "address": a, "port": 80} for a in (own, "192.0.2.1")])
+    put(tmp_path / "services.d", "web.json",
+        [{"name": "web", "address": a, "port": 80, "meta": {"rollcall-port-check": "no"}} for a in (own, "192.0.2.1")])
     s = server(options={"registry.services_dir": tmp_path / "services.d"})
     done = s.cli("drain", "--self", "--wait", check=False)
     assert done.returncode == REFUSED and f"use --host {own}" in done.stderr
@@ -277,16 +281,11 @@ def test_self_fails_if_it_cannot_list_an_address(server):
     assert served(s, "web") == ["127.0.0.1"]
 
 
-@pytest.mark.extended
-def test_a_host_without_instances_is_drained_but_not_called_safe(server):
-    assert server().cli("drain", "--host", "mistyped", "--wait").stdout.endswith("no instance matches\n")
-
-
 def test_off_waits_for_each_service_among_the_released_instances(server):
     s = server()
     register(s, "web", TWO)
     s.call("HOST", ONE, "DRAIN")
-    with CliProcess(s, "drain", "--off", "--wait", "--host", ONE, "--except", "db") as release:
+    with CliProcess(s, "drain", "--off", "--wait", "--min-healthy", 0, "--host", ONE, "--except", "db") as release:
         release.wait_error("waiting for an instance to register")
         release.signal(signal.SIGSTOP)
         one = register_reported(s, "web", ONE, "CRITICAL")
@@ -298,10 +297,10 @@ def test_off_waits_for_each_service_among_the_released_instances(server):
         assert release.end() == 0 and release.lines()[-1] == "back in service: web"
         release.wait_error("1 of 3 instances stay out of service")
     s.call("HOST", ONE, "DRAIN")
-    done = s.cli("drain", "--off", *NO_WAIT, "--host", ONE, "--except", "db", "--json")
+    done = s.cli("drain", *RELEASE, "--host", ONE, "--except", "db", "--json")
     assert json.loads(done.stdout) == {"removed": True}
     s.call("HOST", ONE, "DRAIN")
-    assert "still out of service" in s.cli("drain", "--off", *NO_WAIT, "web", one).stdout
+    assert "still out of service" in s.cli("drain", *RELEASE, "web", one).stdout
 
 
 @pytest.mark.parametrize("prober", ["server", "agent", pytest.param("another node", marks=pytest.mark.extended)])
@@ -320,7 +319,7 @@ def test_a_pass_from_before_the_end_of_a_drain_proves_nothing(server, start_agen
         assert not waits(s, "web", one)
         for words in ("web", "two"), ("--host", TWO):
             s.cli("drain", *words)
-            assert s.cli("drain", "--off", *NO_WAIT, *words, check=False).returncode == REFUSED
+            assert s.cli("drain", *RELEASE, *words, check=False).returncode == REFUSED
         if prober == "agent":
             stays(lambda: waits(s, "web", one), 3, "the agent's repeated report proves nothing")
         assert "no probe has passed since its drain" in s.cli("drain", "web", one, *NO_WAIT, check=False).stderr
@@ -344,5 +343,6 @@ def test_the_next_probe_ends_the_wait_and_the_grade_stands_in_for_rare_ones(serv
                 register(s, name, ONE, *(("CHECK", f"{url} interval={interval}") if interval else ()))
             wait_states(s, name, "passing")
         s.cli("drain", "--host", ONE)
-        note = s.cli("drain", "--off", "--wait", "--max-wait", "50s", "--host", ONE).stderr.splitlines()[-1]
+        done = s.cli("drain", "--off", "--wait", "--max-wait", "50s", "--min-healthy", 0, "--host", ONE)
+        note = done.stderr.splitlines()[-1]
         assert "relying on the grade" in note and "rarely" in note and "often" not in note

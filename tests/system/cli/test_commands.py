@@ -69,7 +69,7 @@ def test_hold_blocks_reregistration(server):
 
 def test_drain_removes_from_dns_and_off_restores(server):
     s = server()
-    s.cli("register", "web", "10.0.0.1", "80")
+    s.cli("register", "web", "10.0.0.1", "80", "--meta", "rollcall-port-check=no")
     assert s.query_records("web.service.local", "A") == ["10.0.0.1"]
     done = s.cli("drain", "--wait", "--except", "web", "web", "10-0-0-1-80")
     assert done.stdout.splitlines() == ["draining, safe to stop in 5s", "safe to stop"]

@@ -347,7 +347,8 @@ def test_stated_id_becomes_a_name_without_the_last_node_of_1_2(mixed, forget_nod
 def test_drain_relies_on_the_grade_beside_a_node_of_2_0(mixed, forget_node_of_2_0, start_agent, programs, tmp_path,
                                                         release):
     def release_self():
-        with CliProcess(mixed[release], "drain", "--self", "--off", "--wait", programs=programs["new"]) as drain:
+        with CliProcess(mixed[release], "drain", "--self", "--off", "--wait", "--min-healthy", 0,
+                        programs=programs["new"]) as drain:
             assert drain.end() == 0
             return drain.stderr()
 

@@ -110,7 +110,7 @@ void port_scan_fini(struct port_scan *s)
 }
 
 /* Returns whether a TCP connection gets a reset. As in the server's probes, an ICMP error is no refusal. */
-static bool is_refused(const struct ip_endpoint *at)
+static bool is_refused(const struct ip_endpoint *at, int timeout_ms)
 {
     const union socket_address to = socket_address_of(at->is_v6, at->address, at->port);
     int fd = socket(to.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
@@ -119,7 +119,7 @@ static bool is_refused(const struct ip_endpoint *at)
     hide_connection(fd);
     int error = connect(fd, &to.any, sizeof(to)) == 0 ? 0 : errno;
     socklen_t len = sizeof(error);
-    if (error == EINPROGRESS && poll(&(struct pollfd){.fd = fd, .events = POLLOUT}, 1, CONNECT_TIMEOUT_MS) == 1)
+    if (error == EINPROGRESS && poll(&(struct pollfd){.fd = fd, .events = POLLOUT}, 1, timeout_ms) == 1)
         (void)getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &len);
     bool has_reset = error == ECONNREFUSED && !connection_is_unanswered(fd);
     close(fd);
@@ -143,7 +143,15 @@ static bool has_listener(const struct own_endpoints *own, const struct open_port
 static bool are_all_refused(const struct own_endpoints *own)
 {
     for (size_t i = 0; i < own->n; i++)
-        if (!is_refused(own->items[i]))
+        if (!is_refused(own->items[i], CONNECT_TIMEOUT_MS))
+            return false;
+    return true;
+}
+
+bool port_check_is_refused(const struct port_check *p, int timeout_ms)
+{
+    for (size_t i = 0; i < p->n_endpoints; i++)
+        if (!is_refused(&p->endpoints[i], timeout_ms))
             return false;
     return true;
 }

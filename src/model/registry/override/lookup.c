@@ -33,6 +33,11 @@ static const struct override *find_drain_by_name(const struct registry *r, const
     return override_find(r, OVERRIDE_HOST, label_fold(name, folded), "");
 }
 
+bool registry_is_host_drained(const struct registry *r, const char *address)
+{
+    return find_drain_by_name(r, address) != NULL;
+}
+
 /* Tries the names that override_host_has accepts: TOKEN@HOST, the cluster node, the registered addresses or host name,
  * and the addresses of that host name. */
 const struct override *override_find_drain(const struct instance *i)

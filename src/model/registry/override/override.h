@@ -90,6 +90,8 @@ bool override_host_has(const struct override_host *h, const struct instance *i);
 
 /* Iterates over the overrides like registry_next_setting. The result is valid until the next step. */
 const struct override *registry_next_override(const struct registry *r, uint64_t *cursor);
+/* Returns whether there is a drain of this address, which must be spelled canonically. */
+bool registry_is_host_drained(const struct registry *r, const char *address);
 /* Returns the override of a service's answer mode, or NULL. The service need not exist. */
 const struct override *registry_service_override(const struct registry *r, const char *service);
 

@@ -1,0 +1,93 @@
+#include "cli/input/host.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/text/cstr.h"
+#include "base/text/host_port.h"
+
+/* Returns true if the reply to `command` has an item with this host in `field`. Ignores a port there. */
+static bool is_listed(struct cli *cli, const char *command, const char *field, const char *host)
+{
+    struct reply list;
+    bool is_found = false;
+    cli_fetch_optional(cli, command, NULL, &list);
+    for (size_t i = 0; i < list.n && !is_found; i++) {
+        struct host_port at;
+        is_found =
+            host_port_split(reply_field_text(&list.items[i], field, ""), NULL, &at) && label_equal(at.host, host);
+    }
+    reply_fini(&list);
+    return is_found;
+}
+
+/* Sets *has_instance if `key` selects an instance whose address is not `except`, which may be "". */
+static int find_instance(struct cli *cli, const char *key, const char *except, bool *has_instance)
+{
+    struct reply listing;
+    int status = cli_request(cli, (const char *const[]){"HOST", key}, 2, REPLY_LIST, &listing);
+    if (status != CLI_OK)
+        return status;
+
+    reply_trim_padding(&listing);
+    for (size_t i = 0; i < listing.n; i++)
+        *has_instance |= !check_tags_contain(reply_field_text(&listing.items[i], "address", ""), except);
+    reply_fini(&listing);
+    return CLI_OK;
+}
+
+/* Gives `out` the address and the TOKEN@HOST of the agent with this name, if there is one. */
+static int find_agent(struct cli *cli, const char *name, struct host_keys *out)
+{
+    struct reply hosts;
+    int status = cli_request(cli, (const char *const[]){"HOSTS"}, 1, REPLY_LIST, &hosts);
+    if (status != CLI_OK)
+        return status;
+
+    for (size_t i = 0; i < hosts.n && status == CLI_OK; i++) {
+        const struct reply *agent = &hosts.items[i];
+        const char *address = reply_field_text(agent, "address", "");
+        if (!label_equal(reply_field_text(agent, "name", ""), name))
+            continue;
+        if (out->n > 0 && strcmp(out->items[0], address) != 0)
+            status = cli_fail(CLI_REFUSED, "both %s and %s are named %s; give one of these addresses", out->items[0],
+                              address, name);
+        CSTR_COPY(out->items[0], address);
+        snprintf(out->items[1], sizeof(out->items[1]), "%s@%s", reply_field_text(agent, "token", ""),
+                 reply_field_text(agent, "client", ""));
+        out->n = 2;
+    }
+    reply_fini(&hosts);
+    return status;
+}
+
+int host_keys_find(struct cli *cli, const char *host, bool wants_all, struct host_keys *out)
+{
+    *out = (struct host_keys){.n = 0};
+    int status = host_name_is_valid(host) ? find_agent(cli, host, out) : CLI_OK;
+    bool is_agent = out->n > 0;
+
+    /* A drain of the address alone can be ended by that address too. */
+    bool needs_keeper = wants_all;
+    if (status == CLI_OK && is_agent)
+        status = find_instance(cli, out->items[1], out->items[0], &needs_keeper);
+    if (is_agent && !needs_keeper)
+        out->n--;
+
+    bool is_in_use = false;
+    if (status == CLI_OK)
+        status = find_instance(cli, host, "", &is_in_use);
+    if (status != CLI_OK)
+        return status;
+    is_in_use = is_in_use || is_listed(cli, "NODES", "name", host);
+    if (is_in_use || wants_all || !is_agent) {
+        CSTR_COPY(out->items[out->n], host);
+        out->n++;
+    }
+
+    const char *token_end = strrchr(host, '@');
+    const char *address = token_end != NULL ? token_end + 1 : host;
+    out->is_known = is_agent || is_in_use || is_listed(cli, "HOSTS", "address", address) ||
+                    is_listed(cli, "NODES", "address", address) || is_listed(cli, "ALERTS", "address", address);
+    return CLI_OK;
+}

@@ -1,0 +1,13 @@
+/* Watches the instances that `rollcall drain --off --wait` has returned to service, because a bad release often works
+ * for a moment. */
+#ifndef CLI_PROBATION_H
+#define CLI_PROBATION_H
+
+#include "cli/disruption.h"
+
+/* Watches the targets that work in `released`, an answer to DISRUPTION_IS_RELEASED, and those that follow them, for
+ * `duration_ms`. Returns CLI_OK, or another exit status after printing the first failure. */
+int probation_watch(struct cli *cli, const struct disruption_scope *scope, const struct disruption *released,
+                    uint64_t duration_ms);
+
+#endif
