@@ -147,7 +147,8 @@ static const char *describe_state(const struct reply *instance)
     return reply_field_text(instance, "finding_text", reply_field_text(instance, "state", ""));
 }
 
-/* Returns why the instance does not work, until the next call, or NULL. Notes it if only its grade says that it does. */
+/* Returns why the instance does not work, or NULL. The text is valid until the next call. Notes the instance if only
+ * its grade says that it works. */
 static const char *find_obstacle(struct assessment *a, const struct reply *listed)
 {
     if (!is_up(listed))
@@ -347,8 +348,8 @@ static bool match_exception(struct assessment *a)
     return is_excepted;
 }
 
-/* Returns a target of the service that may be serving requests, or was before the drain, or else NULL. That includes one
- * that has yet to be probed, because it may be the only instance that works. */
+/* Returns a target of the service that may be serving requests, or was before the drain, or else NULL. That includes
+ * one that has yet to be probed, because it may be the only instance that works. */
 static const struct disruption_target *find_needed_target(const struct assessment *a)
 {
     const struct disruption *d = a->before != NULL ? a->before : a->out;

@@ -21,6 +21,15 @@ static bool is_listed(struct cli *cli, const char *command, const char *field, c
     return is_found;
 }
 
+/* Returns true if an agent, a node or an alert has the address in ADDRESS or TOKEN@ADDRESS. */
+static bool is_known_address(struct cli *cli, const char *host)
+{
+    const char *token_end = strrchr(host, '@');
+    const char *address = token_end != NULL ? token_end + 1 : host;
+    return is_listed(cli, "HOSTS", "address", address) || is_listed(cli, "NODES", "address", address) ||
+           is_listed(cli, "ALERTS", "address", address);
+}
+
 /* Sets *has_instance if `key` selects an instance whose address is not `except`, which may be "". */
 static int find_instance(struct cli *cli, const char *key, const char *except, bool *has_instance)
 {
@@ -85,9 +94,6 @@ int host_keys_find(struct cli *cli, const char *host, bool wants_all, struct hos
         out->n++;
     }
 
-    const char *token_end = strrchr(host, '@');
-    const char *address = token_end != NULL ? token_end + 1 : host;
-    out->is_known = is_agent || is_in_use || is_listed(cli, "HOSTS", "address", address) ||
-                    is_listed(cli, "NODES", "address", address) || is_listed(cli, "ALERTS", "address", address);
+    out->is_known = is_agent || is_in_use || is_known_address(cli, host);
     return CLI_OK;
 }
