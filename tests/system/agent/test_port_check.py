@@ -195,7 +195,7 @@ def test_the_first_listener_changes_neither_id_nor_drain_nor_dns_nor_backups(ser
     agent = start_agent(s)
     agent.wait_log("event=port_unchecked", 2)
     ids = {i["address"]: i["id"] for i in wait_states(s, "web", "passing", "passing")}
-    assert "nothing checks " + ", ".join(ids.values()) in s.cli("ls", "web").stdout
+    assert "nothing checks " + ", ".join(sorted(ids.values())) in s.cli("ls", "web").stdout
     assert "nothing checks it" in s.cli("explain", "web").stdout
     s.call("DRAIN", "web", ids[B])
     exported = s.cli("export", "services").stdout
