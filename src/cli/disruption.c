@@ -16,8 +16,9 @@
 
 #define SETTLE_MS 10000 /* how long an instance must have lasted if a crash loop is likely */
 
-static const char closed_port[] = "its port refuses connections; if a redirect or a firewall causes that, give it a "
-                                  "check or the metadata " PORT_CHECK_KEY "=no";
+static const char closed_port[] =
+    "its port refuses connections; if UDP, a redirect or a firewall is the cause, give it "
+    "a check or the metadata " PORT_CHECK_KEY "=no";
 
 /* Some instances of a listing, which it borrows. */
 struct instance_subset {
@@ -243,36 +244,18 @@ static void await_one_of(struct assessment *a, struct instance_subset candidates
         add_awaited(a, id_of(example), reason);
 }
 
-/* Returns the argument of --host that ends the drain of the instance's host, from the reply to OVERRIDE, or NULL. */
-static const char *find_host_drain(const struct reply *overrides, const struct reply *instance)
-{
-    const char *keeper = strrchr(reply_field_text(instance, "keeper", ""), '@');
-    for (size_t i = 0; i < overrides->n; i++) {
-        const char *key = reply_field_text(&overrides->items[i], "host", "");
-        const char *at = strrchr(key, '@');
-        bool has_address = check_tags_contain(reply_field_text(instance, "address", ""), at != NULL ? at + 1 : key);
-        bool has_keeper = at != NULL && cstr_equal(at, keeper);
-        if (has_address || has_keeper || label_equal(reply_field_text(instance, "node", "-"), key))
-            return key;
-    }
-    return NULL;
-}
-
 /* Awaits the service, and names the command that ends the drain of this other instance. */
 static void await_end_of_drain(struct assessment *a, const struct reply *instance)
 {
     struct buf reason = {0};
-    if (reply_field(instance, "host_drain") == NULL) {
+    if (reply_field(instance, "host_drain") == NULL)
         buf_printf(&reason, "it is drained; to end that, run `rollcall drain --off --wait %s %s`", a->service,
                    id_of(instance));
-    } else {
-        struct reply overrides;
-        cli_fetch_optional(a->cli, "OVERRIDE", NULL, &overrides);
-        const char *key = find_host_drain(&overrides, instance);
-        buf_printf(&reason, "its host is drained; to end that, run `rollcall drain --off --wait --host %s`",
-                   key != NULL ? key : "ADDRESS");
-        reply_fini(&overrides);
-    }
+    else
+        buf_printf(&reason,
+                   "its host is drained; to end that, run `rollcall drain --off --wait --host %s` as an admin, or "
+                   "`rollcall drain --off --wait --self` there",
+                   reply_field_text(instance, "host_name", reply_field_text(instance, "address", "")));
     add_awaited(a, id_of(instance), buf_cstr(&reason));
     a->out->awaits_drain = true;
     buf_fini(&reason);

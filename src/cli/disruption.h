@@ -34,6 +34,7 @@ struct disruption_target {
     char failure[ERR_TEXT_MAX]; /* a refused connection, a check that fails other than by a timeout, its absence from
                                    DNS, or "" */
     bool has_port;              /* `port` is prepared. */
+    bool was_open;              /* for cli/probation.c */
     struct port_check port;
 };
 

@@ -8,8 +8,6 @@
 #include "model/spec/author.h"
 #include "platform/net/hostnet/kernel.h"
 
-#define REFUSAL_TIMEOUT_MS 250 /* a round trip to another region */
-
 static bool is_from_this_host(const struct reply *instance, bool is_server_here)
 {
     const char *keeper_host = strrchr(reply_field_text(instance, "keeper", ""), '@');
@@ -61,7 +59,12 @@ bool instance_port_init(struct port_check *p, const struct reply *instance, bool
 {
     int64_t port = reply_field_number(instance, "port", 0);
     const char *option = reply_field_text(reply_field(instance, "meta"), PORT_CHECK_KEY, NULL);
-    if (!port_check_init(p, reply_field_text(instance, "address", ""), (uint16_t)port, is_udp(instance, port), option))
+    const struct reply *resolved = reply_field_list(instance, "resolved");
+    const char *address = reply_field_text(instance, "address", "");
+    if (resolved->n == 1)
+        address = reply_text(&resolved->items[0], "");
+
+    if (is_udp(instance, port) || !port_check_init(p, address, (uint16_t)port, false, option))
         return false;
     return is_from_this_host(instance, is_server_here) || !has_local_address(instance, &p->endpoints[0]);
 }
@@ -84,5 +87,5 @@ bool instance_port_is_closed(const struct reply *instance, bool is_server_here)
     struct port_check p;
     if (has_passing_check(instance) || !instance_port_init(&p, instance, is_server_here))
         return false;
-    return !p.is_udp && port_check_is_refused(&p, REFUSAL_TIMEOUT_MS);
+    return port_check_connect(&p, INSTANCE_PORT_TIMEOUT_MS) == FAILURE_REFUSED;
 }

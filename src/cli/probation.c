@@ -1,13 +1,13 @@
-/* A supervisor can restart a program between two of its probes. The ports on this host are therefore also looked up in
- * the kernel's list of listeners, which is cheap and sends nothing to the program. */
+/* A supervisor can restart a program between two of its probes, so the ports are also tried much more often. */
 #include "cli/probation.h"
 
 #include <poll.h>
 
 #include "base/io/clock.h"
+#include "cli/instance_port.h"
 
-#define LISTING_MS 200
-#define SCAN_MS    20 /* systemd restarts a program after 100 ms by default. */
+#define LISTING_MS 500
+#define CONNECT_MS 50 /* systemd restarts a program after 100 ms by default. */
 
 static int fail(const struct disruption_target *target, const char *failure)
 {
@@ -38,53 +38,56 @@ static int verify_listing(const struct disruption *watched, const struct disrupt
     return CLI_OK;
 }
 
-static int verify_listeners(struct disruption *watched)
+/* A port that has never been open may be redirected. One that has never replied would only delay the others. */
+static int verify_ports(struct disruption *watched)
 {
-    struct port_scan scan = {.is_read = false};
-    int status = CLI_OK;
-    for (size_t i = 0; i < watched->n_targets && status == CLI_OK; i++) {
+    for (size_t i = 0; i < watched->n_targets; i++) {
         struct disruption_target *target = &watched->targets[i];
-        if (target->has_port)
-            port_check_probe(&target->port, &scan, clock_mono_ms());
-        if (target->port.state.kind == FAILURE_REFUSED)
-            status = fail(target, "its port has refused a connection");
+        if (!target->has_port)
+            continue;
+        enum failure_kind failure = port_check_connect(&target->port, INSTANCE_PORT_TIMEOUT_MS);
+        if (failure == FAILURE_REFUSED && target->was_open)
+            return fail(target, "its port has refused a connection");
+        target->was_open |= failure == FAILURE_NONE;
+        target->has_port = target->was_open || failure != FAILURE_TIMEOUT;
     }
-    port_scan_fini(&scan);
-    return status;
+    return CLI_OK;
 }
 
-/* Only the last listing must succeed, so that the watch outlasts a restart of the server. */
-static int reassess(struct cli *cli, const struct disruption_scope *scope, struct disruption *watched, bool is_last)
+static int watch_ports(struct disruption *watched, uint64_t end_ms)
 {
-    struct disruption now;
-    int status = disruption_assess(cli, scope, DISRUPTION_IS_RELEASED, &now);
-    if (status == CLI_OK) {
-        status = verify_listing(watched, &now);
-        add_working(watched, &now);
-    } else {
-        status = is_last ? cli_fail(status, "cannot tell whether the instances still work") : CLI_OK;
+    int status = CLI_OK;
+    while (status == CLI_OK && clock_mono_ms() < end_ms) {
+        status = verify_ports(watched);
+        (void)poll(NULL, 0, CONNECT_MS);
     }
-    disruption_fini(&now);
     return status;
 }
 
 int probation_watch(struct cli *cli, const struct disruption_scope *scope, const struct disruption *released,
-                    uint64_t duration_ms)
+                    uint64_t duration_ms, uint64_t patience_ms)
 {
     struct disruption watched = {.n_targets = 0};
     add_working(&watched, released);
 
-    uint64_t end_ms = clock_mono_ms() + duration_ms;
+    const uint64_t end_ms = clock_mono_ms() + duration_ms;
     int status = CLI_OK;
-    for (bool is_last = false; status == CLI_OK && !is_last;) {
-        uint64_t listing_ms = clock_mono_ms() + LISTING_MS;
-        while (status == CLI_OK && clock_mono_ms() < listing_ms) {
-            status = verify_listeners(&watched);
-            (void)poll(NULL, 0, SCAN_MS);
+    bool has_passed = false;
+    while (status == CLI_OK && !has_passed) {
+        status = watch_ports(&watched, clock_mono_ms() + LISTING_MS);
+        if (status != CLI_OK)
+            break;
+
+        struct disruption now;
+        bool is_last = clock_mono_ms() >= end_ms;
+        if (disruption_assess(cli, scope, DISRUPTION_IS_RELEASED, &now) == CLI_OK) {
+            status = verify_listing(&watched, &now);
+            add_working(&watched, &now);
+            has_passed = is_last;
+        } else if (is_last && clock_mono_ms() - end_ms >= patience_ms) {
+            status = cli_fail(CLI_REFUSED, "cannot tell whether the instances still work");
         }
-        is_last = listing_ms >= end_ms;
-        if (status == CLI_OK)
-            status = reassess(cli, scope, &watched, is_last);
+        disruption_fini(&now);
     }
     disruption_fini(&watched);
     return status;

@@ -446,8 +446,10 @@ static void warn_of_unmatched(const struct disruption_scope *scope, const struct
 
 static void announce_wait(const struct drain_request *request, struct disruption *d, const char *awaited)
 {
-    if (request->is_off || d->awaits_drain)
+    if (d->exceptions.len == 0 || d->awaits_drain)
         cli_fail(CLI_OK, "waiting for %s", awaited);
+    else if (request->is_off)
+        cli_fail(CLI_OK, "waiting for %s; add %sif that need not work", awaited, buf_cstr(&d->exceptions));
     else
         cli_fail(CLI_OK, "waiting for %s; to drain anyway, add %sor --force", awaited, buf_cstr(&d->exceptions));
 }
@@ -561,6 +563,8 @@ static int try_drain(struct cli *cli, struct drain_request *request, const struc
     if (*is_done && after.emptied.len > 0)
         fprintf(cli->is_json ? stderr : stdout, "drained; now empty or without a working instance: %s\n",
                 buf_cstr(&after.emptied));
+    else if (*is_done && after.n_targets == 0 && !request->scope.is_self)
+        print_success(cli, "drained, but no instance matches");
     else if (*is_done)
         print_success(cli, "safe to stop");
     disruption_fini(&after);
@@ -605,7 +609,7 @@ static int release_and_await(struct cli *cli, struct drain_request *request)
         char time[DURATION_TEXT_MAX];
         cli_fail(CLI_OK, "waiting %s to see that %s keeps working; --min-healthy changes that time",
                  duration_format(request->min_healthy_ms, time), buf_cstr(&d.released));
-        status = probation_watch(cli, &request->scope, &d, request->min_healthy_ms);
+        status = probation_watch(cli, &request->scope, &d, request->min_healthy_ms, request->max_wait_ms);
     }
     if (status == CLI_OK && request->only != NULL && d.n_undrained == 0)
         status = cli_fail(CLI_REFUSED, "still out of service, because the host is drained too");

@@ -45,8 +45,8 @@ static int find_instance(struct cli *cli, const char *key, const char *except, b
     return CLI_OK;
 }
 
-/* Gives `out` the address and the TOKEN@HOST of the agent with this name, if there is one. */
-static int find_agent(struct cli *cli, const char *name, struct host_keys *out)
+/* Gives `out` the address and the TOKEN@HOST of the agent that has this name, or is on the node with it. */
+static int find_agent(struct cli *cli, const char *name, bool is_node, struct host_keys *out)
 {
     struct reply hosts;
     int status = cli_request(cli, (const char *const[]){"HOSTS"}, 1, REPLY_LIST, &hosts);
@@ -56,14 +56,15 @@ static int find_agent(struct cli *cli, const char *name, struct host_keys *out)
     for (size_t i = 0; i < hosts.n && status == CLI_OK; i++) {
         const struct reply *agent = &hosts.items[i];
         const char *address = reply_field_text(agent, "address", "");
-        if (!label_equal(reply_field_text(agent, "name", ""), name))
+        const char *client = reply_field_text(agent, "client", "");
+        bool is_on_node = is_node && label_equal(client, name);
+        if (!is_on_node && !label_equal(reply_field_text(agent, "name", ""), name))
             continue;
         if (out->n > 0 && strcmp(out->items[0], address) != 0)
             status = cli_fail(CLI_REFUSED, "both %s and %s are named %s; give one of these addresses", out->items[0],
                               address, name);
         CSTR_COPY(out->items[0], address);
-        snprintf(out->items[1], sizeof(out->items[1]), "%s@%s", reply_field_text(agent, "token", ""),
-                 reply_field_text(agent, "client", ""));
+        snprintf(out->items[1], sizeof(out->items[1]), "%s@%s", reply_field_text(agent, "token", ""), client);
         out->n = 2;
     }
     reply_fini(&hosts);
@@ -73,7 +74,8 @@ static int find_agent(struct cli *cli, const char *name, struct host_keys *out)
 int host_keys_find(struct cli *cli, const char *host, bool wants_all, struct host_keys *out)
 {
     *out = (struct host_keys){.n = 0};
-    int status = host_name_is_valid(host) ? find_agent(cli, host, out) : CLI_OK;
+    bool is_node = is_listed(cli, "NODES", "name", host);
+    int status = host_name_is_valid(host) ? find_agent(cli, host, is_node, out) : CLI_OK;
     bool is_agent = out->n > 0;
 
     /* A drain of the address alone can be ended by that address too. */
@@ -83,12 +85,11 @@ int host_keys_find(struct cli *cli, const char *host, bool wants_all, struct hos
     if (is_agent && !needs_keeper)
         out->n--;
 
-    bool is_in_use = false;
+    bool is_in_use = is_node;
     if (status == CLI_OK)
         status = find_instance(cli, host, "", &is_in_use);
     if (status != CLI_OK)
         return status;
-    is_in_use = is_in_use || is_listed(cli, "NODES", "name", host);
     if (is_in_use || wants_all || !is_agent) {
         CSTR_COPY(out->items[out->n], host);
         out->n++;

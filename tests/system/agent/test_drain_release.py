@@ -8,10 +8,11 @@ from pathlib import Path
 import pytest
 
 import hosts
-from agent_site import served, wait_served, wait_states
+from agent_site import put, served, wait_served, wait_states
 from cli_process import CliProcess
 from fake_engine import FakeEngine
 from listing import instance, listed
+from ports import free_port
 from source_tree import source_path
 from waiting import wait_until
 from web_site import CHECKS, PORT, WebSite
@@ -57,12 +58,17 @@ def register_reported(s, name, address=ONE):
 # ── --min-healthy ──
 
 @pytest.mark.extended
-@pytest.mark.parametrize("checks", [CHECKS, []], ids=["HTTP check", "no check"])
-def test_a_quick_restart_does_not_hide_a_crash(site, checks):
+@pytest.mark.parametrize("checks, is_remote", [(CHECKS, False), (CHECKS, True), ([], True)],
+                         ids=["HTTP check", "HTTP check, from afar", "no check, from afar"])
+def test_a_quick_restart_does_not_hide_a_crash(site, checks, is_remote):
     site.start_web([A, B], checks)
     site.drain(A, "--only", "web")
     site.start_crash_loop(A, 4)
-    done = site.drain(A, "--only", "web", "--off", "--wait", check=False)
+    words = "--only", "web", "--off", "--wait"
+    if is_remote:
+        done = site.servers[0].cli("drain", "--host", A, *words, check=False)
+    else:
+        done = site.drain(A, *words, check=False)
     assert done.returncode == REFUSED and "web did not keep working" in done.stderr
 
 
@@ -89,6 +95,17 @@ def test_timeouts_old_failures_and_max_wait_do_not_end_it(server):
     assert instance(s, "web", "one")["checks"][0]["failure"] == "timeout"
 
 
+def test_it_outlasts_a_server_that_is_down_at_its_end(server):
+    s = server(registry=f"127.0.0.1:{free_port()}", options={"store.type": "sqlite"})
+    register_reported(s, "one")
+    with CliProcess(s, "drain", "--host", ONE, "--off", "--wait", "--min-healthy", "2s") as release:
+        release.wait_error("keeps working")
+        s.stop()
+        wait_until(lambda: release.stderr().count("cannot reach") > 5 or release.process.poll() is not None)
+        s.start()
+        assert release.end() == 0
+
+
 @pytest.mark.parametrize("words", ["--wait --min-healthy 1s", "--off --min-healthy 1s", "--off -w --min-healthy soon"])
 def test_min_healthy_is_not_ignored(server, words):
     assert server().cli("drain", "--host", ONE, *words.split(), check=False).returncode == USAGE
@@ -101,11 +118,20 @@ def test_an_instance_without_a_check_works_only_while_its_port_is_open(server, c
     register_reported(s, "one")
     s.call("REGISTER", "web", TWO, closed_port, "ID", "two", "PRIORITY", 1)
     assert CLOSED in obstacle(s, "web", "one") and "rollcall-port-check=no" in obstacle(s, "web", "one")
-    assert CLOSED in s.cli("drain", "web", "two", "--off", *NO_WAIT, check=False).stderr
+    refusal = s.cli("drain", "web", "two", "--off", *NO_WAIT, check=False).stderr
+    assert CLOSED in refusal and "--except web" in refusal
     assert instance(s, "web", "two")["state"] == "passing"
     with socket.create_server((TWO, 0)) as listener:
         s.call("REGISTER", "web", TWO, listener.getsockname()[1], "ID", "two")
         assert obstacle(s, "web", "one") == ""
+
+
+def test_a_host_name_is_tested_at_its_address(server, closed_port):
+    s = server(options={"dns.zone_file": "{directory}/zone"}, files={"zone": f"machine 60 A {TWO}\n"})
+    register_reported(s, "one")
+    s.call("REGISTER", "web", "machine.service.local", closed_port, "ID", "two")
+    wait_served(s, "web", ONE, TWO)
+    assert CLOSED in obstacle(s, "web", "one")
 
 
 def test_a_closed_port_needs_no_protection(server, closed_port):
@@ -177,7 +203,7 @@ def test_a_name_drains_the_host_and_releases_it_while_it_is_down(site):
 
     s.cli("drain", "--host", "app1")
     assert served(s, "web") == [B] and drained_hosts(s) == [A]
-    assert f"`rollcall drain --off --wait --host {A}`" in obstacle(s, "--host", "app2")
+    assert "its host is drained" in obstacle(s, "--host", "app2")
     agent.stop(signal.SIGINT)
     s.restart()
     assert s.cli("drain", "--host", "app1", "--off").stderr == "" and drained_hosts(s) == []
@@ -235,6 +261,18 @@ def test_a_node_without_instances_is_known(cluster):
     assert obstacle(node, "--host", listing["name"]) == obstacle(node, "--host", "127.0.0.1") == ""
 
 
+def test_the_name_of_a_node_drains_the_address_of_its_agent(start_network, cluster, start_agent, tmp_path):
+    start_network(1)
+    node = cluster(nodes=0, options={"registry.insecure": "yes"}).add("node-1", registry=f"{SERVER}:7400")
+    put(tmp_path / "services.d", "web.json", {"name": "web", "port": 80})
+    start_agent(node)
+    wait_served(node, "web", SERVER)
+    node.cli("drain", "--host", "node-1")
+    assert served(node, "web") == []
+    node.cli("drain", "--host", "node-1", "--off")
+    assert drained_hosts(node) == []
+
+
 # ── advice ──
 
 @pytest.mark.parametrize("drain", ["--self", "--self --only web"])
@@ -244,7 +282,8 @@ def test_it_names_the_drain_that_an_interrupted_play_has_left(site, drain):
     site.drain(B, *drain.split()[1:])
     advice = site.drain(A, *NO_WAIT, check=False).stderr
     assert "--force" not in advice
-    s.cli(*advice.split("`")[1].split()[1:], "--min-healthy", 0)
+    with site.hosts[B]:
+        s.cli(*advice.split("`")[-2].split()[1:], "--min-healthy", 0)
     assert [i["state"] for i in listed(s, "web")] == ["passing", "passing"]
 
 

@@ -292,7 +292,7 @@ def test_off_waits_for_each_service_among_the_released_instances(server):
         register_reported(s, "db", ONE, "CRITICAL")
         s.call("DRAIN", "api", register(s, "api", ONE))
         release.signal(signal.SIGCONT)
-        release.wait_error(f"waiting for a working instance of web ({one}: critical)\n")
+        release.wait_error(f"waiting for a working instance of web ({one}: critical); add --except web if that")
         s.call("REPORT", "web", one, "PASSING")
         assert release.end() == 0 and release.lines()[-1] == "back in service: web"
         release.wait_error("1 of 3 instances stay out of service")

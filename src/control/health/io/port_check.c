@@ -109,13 +109,13 @@ void port_scan_fini(struct port_scan *s)
     open_ports_fini(&s->udp);
 }
 
-/* Returns whether a TCP connection gets a reset. As in the server's probes, an ICMP error is no refusal. */
-static bool is_refused(const struct ip_endpoint *at, int timeout_ms)
+/* Tries a TCP connection. As in the server's probes, only a reset is a refusal, and an ICMP error is a timeout. */
+static enum failure_kind try_endpoint(const struct ip_endpoint *at, int timeout_ms)
 {
     const union socket_address to = socket_address_of(at->is_v6, at->address, at->port);
     int fd = socket(to.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0)
-        return false;
+        return FAILURE_TIMEOUT;
     hide_connection(fd);
     int error = connect(fd, &to.any, sizeof(to)) == 0 ? 0 : errno;
     socklen_t len = sizeof(error);
@@ -123,7 +123,10 @@ static bool is_refused(const struct ip_endpoint *at, int timeout_ms)
         (void)getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &len);
     bool has_reset = error == ECONNREFUSED && !connection_is_unanswered(fd);
     close(fd);
-    return has_reset;
+
+    if (error == 0)
+        return FAILURE_NONE;
+    return has_reset ? FAILURE_REFUSED : FAILURE_TIMEOUT;
 }
 
 /* The endpoints of a check that are on this host. */
@@ -143,17 +146,17 @@ static bool has_listener(const struct own_endpoints *own, const struct open_port
 static bool are_all_refused(const struct own_endpoints *own)
 {
     for (size_t i = 0; i < own->n; i++)
-        if (!is_refused(own->items[i], CONNECT_TIMEOUT_MS))
+        if (try_endpoint(own->items[i], CONNECT_TIMEOUT_MS) != FAILURE_REFUSED)
             return false;
     return true;
 }
 
-bool port_check_is_refused(const struct port_check *p, int timeout_ms)
+enum failure_kind port_check_connect(const struct port_check *p, int timeout_ms)
 {
-    for (size_t i = 0; i < p->n_endpoints; i++)
-        if (!is_refused(&p->endpoints[i], timeout_ms))
-            return false;
-    return true;
+    enum failure_kind kind = FAILURE_REFUSED;
+    for (size_t i = 0; i < p->n_endpoints && kind == FAILURE_REFUSED; i++)
+        kind = try_endpoint(&p->endpoints[i], timeout_ms);
+    return kind;
 }
 
 /* ── probing ── */

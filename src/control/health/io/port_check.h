@@ -57,8 +57,9 @@ bool port_check_define(struct port_check *p, const struct instance_spec *d, cons
 void port_check_learn(struct port_check *p, enum port_listener listener);
 /* Probes the port, and sets p->due_ms. Blocks for at most 10 ms for each address. */
 enum port_event port_check_probe(struct port_check *p, struct port_scan *scan, uint64_t now_ms);
-/* Returns whether each address, on whichever host, resets a TCP connection in time. The program sees no connection. */
-bool port_check_is_refused(const struct port_check *p, int timeout_ms);
+/* Tries a TCP connection, on whichever host, which the program does not see. Returns FAILURE_REFUSED if each address
+ * resets it, FAILURE_NONE if it succeeds, and otherwise FAILURE_TIMEOUT. */
+enum failure_kind port_check_connect(const struct port_check *p, int timeout_ms);
 /* Returns the latest result, which borrows from `p`. */
 struct check_report port_check_report(const struct port_check *p, uint64_t now_ms);
 void port_check_log(const struct port_check *p, enum port_event event, const char *service, const char *id);
