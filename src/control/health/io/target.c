@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/io/own_name.h"
 #include "base/text/cstr.h"
 
 /* Parses an IP address, with IPv4 mapped to IPv6. Returns false for a host name. Like getaddrinfo, accepts short forms
@@ -46,8 +47,7 @@ static bool names_instance(const struct probe_target *t, const struct probe_job 
     const struct address_set *served = job->resolved;
     if (served == NULL || strcasecmp(t->host, job->spec->more->host) != 0)
         return false;
-    bool is_this_host = is_own(t, t->instance) && !host_is_loopback(t->instance);
-    return is_this_host || served->n_v4 + served->n_v6 == 1;
+    return served->n_v4 + served->n_v6 == 1 || own_name_matches(t->host);
 }
 
 void target_init(struct probe_target *t, const struct probe_job *job, const struct guard *guard)

@@ -12,15 +12,13 @@
 #define CARES_NO_DEPRECATED /* c-ares 1.18 lacks the replacements for the calls that 1.28 deprecates. */
 #include <ares.h>
 #include <arpa/inet.h>
-#include <limits.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
-#include <unistd.h>
 
 #include "base/io/clock.h"
+#include "base/io/own_name.h"
 #include "base/io/timer.h"
 #include "base/log.h"
 #include "base/minmax.h"
@@ -319,21 +317,13 @@ static void deliver_results(struct resolver *r)
 
 /* ── lookups ── */
 
-/* Returns true if the first label of `name` is that of this host's name. */
-static bool is_named_like_this_host(const char *name)
-{
-    char own[HOST_NAME_MAX + 1];
-    size_t len = strcspn(name, ".");
-    return gethostname(own, sizeof(own)) == 0 && strcspn(own, ".") == len && strncasecmp(name, own, len) == 0;
-}
-
 /* Returns true if an entry of the hosts file gives this host's full name a loopback address, which other hosts cannot
  * use. Debian reserves 127.0.1.1 for that. Any other loopback entry is the operator's choice. */
 static bool is_placeholder(const char *name, const char *address)
 {
     if (strchr(name, '.') == NULL || host_is_loopback(name))
         return false;
-    return strcmp(address, "127.0.1.1") == 0 || (host_is_loopback(address) && is_named_like_this_host(name));
+    return strcmp(address, "127.0.1.1") == 0 || (host_is_loopback(address) && own_name_matches(name));
 }
 
 /* Puts the name's addresses in the hosts file into lookup->answer, and returns true if they make it complete, as they

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import socket
 import struct
 import threading
 import time
@@ -128,6 +129,8 @@ HOSTS_FILE = """127.0.0.1 localhost
 127.0.0.2 own.example
 127.0.0.3 tunnel.example
 10.1.0.9 own.lan.example
+10.77.0.1 pool.example
+::1 pool.example
 """
 
 
@@ -170,6 +173,15 @@ def test_first_probe_of_the_own_full_name_tests_the_address_in_dns(server_with_h
         may_respond.set()
         wait_until(lambda: all(listed(s, kind)["state"] != "starting" for kind in ("http", "tcp")))
         assert [listed(s, kind)["state"] for kind in ("http", "tcp")] == [verdict] * 2
+
+
+@pytest.mark.ipv6
+def test_a_check_tries_each_address_of_another_name_although_one_is_this_hosts(lone_host, server_with_hosts_file):
+    with socket.create_server(("::1", 0), family=socket.AF_INET6) as listener:
+        s, port = server_with_hosts_file("no"), listener.getsockname()[1]
+        s.call("REGISTER", "web", "pool.example", port, "CHECK", f"tcp://pool.example:{port} interval=1h")
+        wait_until(lambda: listed(s, "web")["state"] != "starting")
+        assert listed(s, "web")["state"] == "passing"
 
 
 def test_checks_run_although_the_name_has_no_address(server):
