@@ -253,8 +253,8 @@ static void await_end_of_drain(struct assessment *a, const struct reply *instanc
                    id_of(instance));
     else
         buf_printf(&reason,
-                   "its host is drained; to end that, run `rollcall drain --off --wait --host %s` as an admin, or "
-                   "`rollcall drain --off --wait --self` there",
+                   "its host is drained; to end that, run `rollcall drain --off --wait --host %s` as an admin, or, "
+                   "if it has drained itself, `rollcall drain --off --wait --self` there",
                    reply_field_text(instance, "host_name", reply_field_text(instance, "address", "")));
     add_awaited(a, id_of(instance), buf_cstr(&reason));
     a->out->awaits_drain = true;

@@ -634,13 +634,14 @@ static int find_host(struct cli *cli, struct drain_request *request, bool is_gua
         return status;
     if (!request->is_off)
         return cli_fail(CLI_REFUSED,
-                        "%s matches no instance, agent or node, so nothing was drained; see `rollcall hosts`, or add "
-                        "--force",
+                        "%s matches no instance, agent or node that this token can see, so nothing was drained; see "
+                        "`rollcall hosts`, or add --force",
                         request->host);
     if (!host_name_is_valid(request->host))
         return CLI_OK;
 
-    cli_fail(CLI_OK, "waiting for %s to register", request->host);
+    cli_fail(CLI_OK, "waiting for %s to register; only a token with read=* sees the names of other hosts",
+             request->host);
     while (status == CLI_OK && !keys->is_known && !is_overdue(request)) {
         (void)poll(NULL, 0, POLL_MS);
         status = host_keys_find(cli, request->host, true, keys);
