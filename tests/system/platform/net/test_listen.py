@@ -10,6 +10,7 @@ import tempfile
 import pytest
 
 from dns_client import DnsClient, split_address
+from ports import free_port
 from processes import map_threads
 from waiting import TIMEOUT_S, wait_until
 
@@ -136,8 +137,8 @@ def test_wildcard_stands_for_one_address(server):
 
 @pytest.mark.ipv6
 def test_ipv6_wildcard_does_not_bind_ipv4(server):
-    s = server(dns="[::]:0")
-    port = split_address(s.ready["dns"][0])[1]
+    port = free_port()  # The kernel may give the same ephemeral port to another program for IPv4.
+    server(dns=f"[::]:{port}")
     with pytest.raises(ConnectionRefusedError):
         socket.create_connection(("127.0.0.1", port), 1)
 
