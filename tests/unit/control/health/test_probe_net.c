@@ -254,7 +254,7 @@ static void http_with_fixed_timing_keeps_no_connection(void **state)
 static void http_connections_to_many_targets_are_reused(void **state)
 {
     struct fixture *f = *state;
-    struct http_target *targets[25];
+    static struct http_target *targets[25]; /* After a failure, a reported leak would prevent the retry. */
     for (int i = 0; i < 25; i++)
         targets[i] = http_target_new(f->probes.loop, AF_INET);
     for (int i = 0; i < 25; i++) {
