@@ -1,5 +1,5 @@
-/* Values in etcd consist of `name value` lines, so that `etcdctl get` displays them readably. One table of fields
- * drives both the formatting and the parsing of each kind of value:
+/* Formats and parses the values that a cluster stores in etcd. They consist of `name value` lines, so that
+ * `etcdctl get` displays them readably. One table of fields drives both directions for each kind of value:
  *
  *     static const struct record_field rows[] = {{"owner", offsetof(struct thing, owner)},
  *                                                {"lease_ms", offsetof(struct thing, lease_ms), true}};

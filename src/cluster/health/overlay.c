@@ -1,4 +1,6 @@
-/* A periodic scan of the registry gives each instance the verdict that this node has the best evidence for. That is the
+/* Decides the health of instances on this node while etcd cannot deliver their check results.
+ *
+ * A periodic scan of the registry gives each instance the verdict that this node has the best evidence for. That is the
  * owner's, which reports the verdicts that it cannot write, or else the grade of this node's own evidence: its probes
  * (stand_in.h) and the renewals that it hears of (silent_clients.h). The names then choose as always.
  *

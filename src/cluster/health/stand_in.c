@@ -1,4 +1,6 @@
-/* Two limits apply. A node's probes must fit in the probe budget, which protects the node. And all nodes may probe the
+/* Selects the health checks that this node runs in place of an instance's owner, and their intervals.
+ *
+ * Two limits apply. A node's probes must fit in the probe budget, which protects the node. And all nodes may probe the
  * same instance for as long as an outage lasts, so the interval grows with the cluster, which protects the instance.
  *
  * Each scan divides the budget among the tokens by what they needed in the previous one. */

@@ -1,5 +1,5 @@
-/* Standing in: a node that cannot rely on etcd or on an instance's owner runs the instance's checks itself. This file
- * decides which checks run. overlay.c calls it from its scan of the registry, and applies the results. */
+/* Decides which health checks a cluster node runs itself when it cannot rely on etcd or on an instance's owner.
+ * overlay.c calls it from its scan of the registry, and applies the results. */
 #ifndef CLUSTER_HEALTH_STAND_IN_H
 #define CLUSTER_HEALTH_STAND_IN_H
 

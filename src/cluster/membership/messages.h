@@ -1,4 +1,4 @@
-/* Health messages to peers. Their replies also show whether this node is isolated. */
+/* Sends health messages to the other cluster nodes. Their replies also show whether this node is isolated. */
 #ifndef CLUSTER_MEMBERSHIP_MESSAGES_H
 #define CLUSTER_MEMBERSHIP_MESSAGES_H
 

@@ -1,4 +1,5 @@
-/* Lets the nodes differ in max_staleness, and change it while they run (rule 11).
+/* Keeps lease takeovers safe when cluster nodes differ in the option max_staleness, or change it while they run
+ * (rule 11).
  *
  * A previous owner acknowledges renewals for up to its own max_staleness after a takeover, so the new owner's slack
  * must cover that value (rule 4). Each process therefore announces its value in its node key, and the slack is the

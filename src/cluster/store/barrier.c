@@ -1,4 +1,5 @@
-/* Names the barrier keys, and tracks their revisions. transaction.c writes and compares them. */
+/* Names and tracks the barrier keys in etcd, which keep a delayed create from undoing a DEREGISTER. transaction.c
+ * writes and compares them. */
 #include "cluster/store/barrier.h"
 
 #include <stdio.h>

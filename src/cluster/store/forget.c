@@ -1,4 +1,5 @@
-/* Nodes that an operator has removed on purpose ("Removing a node" in docs/design/cluster.md).
+/* Records the cluster nodes that an operator has removed, and deletes their keys from etcd ("Removing a node" in
+ * docs/design/cluster.md).
  *
  * The mark is key-value state, so every node has it. Its value is the token of the process that was running, or
  * NO_PROCESS. Any other process with that name deletes the mark, because the node is then evidently back in use.

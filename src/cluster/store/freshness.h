@@ -1,4 +1,4 @@
-/* The age of the replica, and STORE_SYNC. */
+/* Tracks how old this node's replica of etcd is, and serves the requests that wait for it to catch up (STORE_SYNC). */
 #ifndef CLUSTER_STORE_FRESHNESS_H
 #define CLUSTER_STORE_FRESHNESS_H
 

@@ -1,4 +1,5 @@
-/* See lanes.h. Each host may have its own token, so thousands of lanes can have writes after a power-on. */
+/* Queues the writes to etcd, with one lane for each access token. Each host may have its own token, so thousands of
+ * lanes can have writes after a power-on. */
 #include "cluster/store/lanes.h"
 
 #include <stdlib.h>

@@ -1,5 +1,5 @@
-/* The writes that wait to be sent, in one lane for each token. A lane is FIFO, and the lanes take turns, so a burst
- * delays only the writes of its own token. See "Overload" in docs/design/cluster.md. */
+/* Queues the writes that wait to be sent to etcd, in one lane for each access token. A lane is FIFO, and the lanes take
+ * turns, so a burst delays only the writes of its own token. See "Overload" in docs/design/cluster.md. */
 #ifndef CLUSTER_STORE_LANES_H
 #define CLUSTER_STORE_LANES_H
 

@@ -1,4 +1,5 @@
-/* Gives up the watch, or the whole replica. Any file that finds a fault calls these, and replica.c then starts over. */
+/* Abandons the etcd watch, or this node's whole replica of etcd, after a fault. Any file that finds one calls these
+ * functions, and replica.c then starts over. */
 #include "cluster/store/private.h"
 
 void cluster_store_pause(struct cluster_store *s)

@@ -1,4 +1,4 @@
-/* Answers the questions that all other files ask: what the replica may be used for, and how revisions convert. */
+/* Reports what this node's replica of etcd may be used for, and converts between etcd's and public revisions. */
 #include "cluster/store/private.h"
 
 #include "base/minmax.h"

@@ -1,4 +1,5 @@
-/* Lifecycle, store interface and status. private.h describes the other files. */
+/* Creates and runs a cluster node's store, connects it to the registry, and reports its status. private.h describes the
+ * other files. */
 #include "cluster/store/private.h"
 
 #include <stdlib.h>

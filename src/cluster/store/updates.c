@@ -1,4 +1,6 @@
-/* Each poll returns one update, which the registry processes before it polls again, so every write that it submits is
+/* Queues etcd's changes and the results of writes, and delivers them to the registry.
+ *
+ * Each poll returns one update, which the registry processes before it polls again, so every write that it submits is
  * based on all updates delivered so far. Writes are sent only when the queue is empty. This ensures that a write is
  * never sent after an event that conflicts with it. */
 #include "cluster/store/private.h"

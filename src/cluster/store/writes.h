@@ -1,4 +1,4 @@
-/* The registry's writes, from their submission until their watch events arrive. */
+/* Tracks the registry's writes to etcd, from their submission until their watch events arrive. */
 #ifndef CLUSTER_STORE_WRITES_H
 #define CLUSTER_STORE_WRITES_H
 
