@@ -1,6 +1,6 @@
-/* The probe budget. Checks without an explicit interval may together cost about 1,000 plain probes a second, which
- * takes about a tenth of a core. Beyond that, their intervals grow, the shortest first. Tokens divide the
- * budget by max-min fairness, so only those that use the most slow down. */
+/* Limits the total rate of health probes. Checks without an explicit interval may together cost about 1,000 plain
+ * probes a second, which takes about a tenth of a core. Beyond that, their intervals grow, the shortest first. Tokens
+ * divide the budget by max-min fairness, so only those that use the most slow down. */
 #ifndef CONTROL_HEALTH_BUDGET_H
 #define CONTROL_HEALTH_BUDGET_H
 

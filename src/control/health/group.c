@@ -1,4 +1,5 @@
-/* A group exists only while it has members, so its rate limit is forgotten with the last one. */
+/* Maintains the groups of health checks that one event makes due together. A group exists only while it has members, so
+ * its rate limit is forgotten with the last one. */
 #include "control/health/group.h"
 
 #include <stdlib.h>

@@ -1,5 +1,5 @@
-/* What the scheduler remembers of a target's recent responses, so that an adaptive check is neither a burden to a slow
- * target nor a cause of its removal. */
+/* Derives the timeout and the shortest interval of an adaptive health check from its target's recent responses, so that
+ * the check is neither a burden to a slow target nor a cause of its removal. */
 #ifndef CONTROL_HEALTH_RESPONSES_H
 #define CONTROL_HEALTH_RESPONSES_H
 

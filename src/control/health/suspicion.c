@@ -1,4 +1,6 @@
-/* The instances of one client at one address die together, so they share a `struct address_watch`, on every node. It
+/* Detects a dead host by probing its addresses when its client's heartbeat is late.
+ *
+ * The instances of one client at one address die together, so they share a `struct address_watch`, on every node. It
  * passes through these phases:
  *
  *             is up                 late heartbeat          no answer

@@ -1,4 +1,4 @@
-/* See alert_json.h. */
+/* Writes the fields of an alert event for clients and external programs. */
 #include "control/notify/alert_json.h"
 
 void alert_event_write(struct writer *w, const struct alert_event *event)

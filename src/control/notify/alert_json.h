@@ -1,5 +1,6 @@
-/* The fields of an alert event. EVENTS, GET /v1/history, webhooks and the environment of notifier programs use the
- * same field names. External programs depend on these names, so they must remain stable. */
+/* Writes the fields of an alert event for clients and external programs. EVENTS, GET /v1/history, webhooks and the
+ * environment of notifier programs use the same field names. External programs depend on these names, so they must
+ * remain stable. */
 #ifndef CONTROL_NOTIFY_ALERT_JSON_H
 #define CONTROL_NOTIFY_ALERT_JSON_H
 

@@ -1,4 +1,5 @@
-/* Saved lines may have been edited by hand, so they are parsed as untrusted input. */
+/* Formats and parses the lines in which alert events are saved. Saved lines may have been edited by hand, so they are
+ * parsed as untrusted input. */
 #include "control/notify/alert_line.h"
 
 #include <inttypes.h>

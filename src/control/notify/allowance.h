@@ -1,4 +1,5 @@
-/* The running allowances, each of which delays an alert. Times are on the wall clock. Control thread only. */
+/* Tracks the grace periods (allowances) that delay alerts, such as that for a new instance to become healthy. Times are
+ * on the wall clock. Control thread only. */
 #ifndef CONTROL_NOTIFY_ALLOWANCE_H
 #define CONTROL_NOTIFY_ALLOWANCE_H
 

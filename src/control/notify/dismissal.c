@@ -1,6 +1,6 @@
-/* A dismissal ends the alerts of instances that are gone. It reaches all nodes as a write of one setting, whose value
- * "TIME PATTERN INSTANCE" each node applies to the alerts that are not newer than TIME. A node that starts applies it
- * again, because the saved history may still lack its effect. */
+/* Lets an operator dismiss the alerts of instances that are gone. A dismissal reaches all nodes as a write of one
+ * setting, whose value "TIME PATTERN INSTANCE" each node applies to the alerts that are not newer than TIME. A node
+ * that starts applies it again, because the saved history may still lack its effect. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,5 +1,5 @@
-/* Rewrites the current history chunk at most once per second when there are new events. Loading skips invalid lines,
- * such as hand-edited ones. */
+/* Saves the history of alert events in the store, and loads it. The current chunk is rewritten at most once per second
+ * when there are new events. Loading skips invalid lines, such as hand-edited ones. */
 #include "control/notify/history.h"
 
 #include <inttypes.h>

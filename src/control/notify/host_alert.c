@@ -1,4 +1,4 @@
-/* One alert for a silent host, in place of one for each of its instances.
+/* Raises one alert for a host that has stopped renewing its leases, in place of one for each of its instances.
  *
  * The instances still get their alerts, on which the verdicts on services, explanations and dismissals rest. While the
  * whole host is silent, those are merged into the host's alert, which lasts until the last of them has ended. */

@@ -1,4 +1,6 @@
-/* An agent repeats its report, so a lost write or a wrong deletion heals by itself. A saved report is one line:
+/* Keeps the reports that agents send about their hosts, and raises alerts for the faults in them.
+ *
+ * An agent repeats its report, so a lost write or a wrong deletion heals by itself. A saved report is one line:
  *
  *     TOKEN NAME ADDRESS VERSION LOOKUP FAULT_S RIVAL_S PRESENT_UNTIL_S HAS_INVALID_FILE
  *

@@ -1,4 +1,4 @@
-/* The [notify NAME] sections. */
+/* The [notify NAME] sections of the configuration. */
 #ifndef CONTROL_NOTIFY_OPTIONS_H
 #define CONTROL_NOTIFY_OPTIONS_H
 

@@ -1,4 +1,5 @@
-/* The array has one spare entry, because a record is appended before room is made for it. */
+/* Keeps the latest alert events in a bounded array, for `rollcall events`. The array has one spare entry, because a
+ * record is appended before room is made for it. */
 #include "control/notify/recent_events.h"
 
 #include <stdlib.h>

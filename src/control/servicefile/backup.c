@@ -1,4 +1,6 @@
-/* A backup lists each override as `rollcall ls --overrides --json` does:
+/* Decodes the parts of a service file that only a backup has, such as overrides and tokens.
+ *
+ * A backup lists each override as `rollcall ls --overrides --json` does:
  *
  *     {"service": "web", "id": "a", "weight": 7, "priority": 2}
  *     {"service": "web", "answer": "balanced"}

@@ -1,4 +1,4 @@
-/* The parts of a service file that only `rollcall backup` writes. Errors are as in field.h. */
+/* Decodes the parts of a service file that only `rollcall backup` writes. Errors are as in field.h. */
 #ifndef CONTROL_SERVICEFILE_BACKUP_H
 #define CONTROL_SERVICEFILE_BACKUP_H
 

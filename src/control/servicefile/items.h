@@ -1,4 +1,4 @@
-/* The rule that a service file defines each instance once. */
+/* Rejects a service file that defines an instance twice. */
 #ifndef CONTROL_SERVICEFILE_ITEMS_H
 #define CONTROL_SERVICEFILE_ITEMS_H
 

@@ -1,4 +1,5 @@
-/* Splits a listing into nodes without parsing it, and passes the services of the changed nodes to the importer. */
+/* Passes the services in Consul's catalog to the importer. A listing is split into nodes without being parsed, and only
+ * the changed nodes are read. */
 #include "control/sync/consul.h"
 
 #include <stdio.h>

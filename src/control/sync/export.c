@@ -1,4 +1,4 @@
-/* Determines which exported keys should exist.
+/* Determines which keys the export of instances to etcd should contain.
  *
  * When an instance changes, its key in each format is queued and written at the end of the event loop iteration. A
  * process that becomes the writer scans the whole registry, one slice per iteration.

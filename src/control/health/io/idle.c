@@ -1,4 +1,6 @@
-/* libcurl does not watch its idle connections, and libev cannot wait for a hangup without also waking up for data. The
+/* Watches the idle connections of health probes for a hangup.
+ *
+ * libcurl does not watch its idle connections, and libev cannot wait for a hangup without also waking up for data. The
  * sockets are therefore in a separate epoll set, which costs one system call per connection and none per probe. */
 #include "control/health/io/idle.h"
 

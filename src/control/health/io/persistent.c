@@ -1,4 +1,6 @@
-/* A test blocks a server that has no second worker until `wait_ms` has passed, so tests are rare: a leaky bucket allows
+/* Keeps an HTTP connection open between health probes if a test shows that the target can serve a second one.
+ *
+ * A test blocks a server that has no second worker until `wait_ms` has passed, so tests are rare: a leaky bucket allows
  * a few in a row, and then one a minute. A connection that cannot be tested is released. The regular replacement of a
  * persistent connection needs no test, because the old connection is its predecessor. */
 #include "config.h" /* _GNU_SOURCE */

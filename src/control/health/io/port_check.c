@@ -1,4 +1,6 @@
-/* A missing listener alone proves nothing: the port may be translated, and a redirect in PREROUTING even refuses local
+/* Checks that a local instance without a health check of its own still listens on its port.
+ *
+ * A missing listener alone proves nothing: the port may be translated, and a redirect in PREROUTING even refuses local
  * connections while it works for other hosts. In any doubt, the instance is therefore served as if it had no check. */
 #include "control/health/io/port_check.h"
 

@@ -1,4 +1,6 @@
-/* A probe dials, performs any TLS handshake, sends, and then reads. A stream may deliver the text of `match` in parts,
+/* Runs the health probes that send given bytes over UDP, TCP or TLS and look for a text in the response.
+ *
+ * A probe dials, performs any TLS handshake, sends, and then reads. A stream may deliver the text of `match` in parts,
  * so it is collected up to RESPONSE_MAX. The response never appears in the output: it could be that of any service that
  * this server can reach. */
 #include "config.h" /* _GNU_SOURCE */

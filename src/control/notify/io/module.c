@@ -1,4 +1,6 @@
-/* A standalone server sends its own notifications; in a cluster, see control/notify/senders.h. If the store fails to
+/* Runs alerting in the server: it passes registry changes to the alerts, sends notifications and saves their state.
+ *
+ * A standalone server sends its own notifications; in a cluster, see control/notify/senders.h. If the store fails to
  * save the delivery state, a notification may be repeated after a restart.
  *
  * Every saved value starts with VERSION_LINE, which this file adds and removes. A value with another first line is not

@@ -1,4 +1,4 @@
-/* Each kind of damage has its own check:
+/* Checks the store's SQLite file for damage. Each kind of damage has its own check:
  *
  *     a page pointer, cell pointer or cell count    SQLite's quick_check
  *     the text of the schema                        comparison with the expected text

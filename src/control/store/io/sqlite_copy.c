@@ -1,4 +1,6 @@
-/* The new file needs no journal, because it gets its final name only after it has been synced. The source and the time
+/* Writes and reads a copy of the registry as a separate SQLite file.
+ *
+ * The new file needs no journal, because it gets its final name only after it has been synced. The source and the time
  * are stored as the registry ID and the heartbeat (see sqlite_table.h). */
 #include "config.h" /* _GNU_SOURCE */
 

@@ -1,4 +1,5 @@
-/* The file is an SQLite database in WAL mode. A commit succeeds only after it has been synced to disk.
+/* Loads the store's SQLite file, and commits writes to it. The database is in WAL mode. A commit succeeds only after it
+ * has been synced to disk.
  *
  * Heartbeats start once the contents have been loaded. Each group of writes is then one transaction with one fsync.
  *

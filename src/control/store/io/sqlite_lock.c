@@ -1,4 +1,6 @@
-/* The file has two lines of fixed length: the process ID, and the mark with its checksum. It is never removed, because
+/* Maintains the lock file that excludes other servers from the store and records its last commit (the mark).
+ *
+ * The file has two lines of fixed length: the process ID, and the mark with its checksum. It is never removed, because
  * two servers could then lock different inodes. */
 #include "control/store/io/sqlite_lock.h"
 

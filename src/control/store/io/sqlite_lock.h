@@ -1,4 +1,4 @@
-/* FILE.lock, next to the store's SQLite file. It stays locked while the file is open, which excludes other servers.
+/* Excludes other servers from the store's SQLite file with FILE.lock, which stays locked while the database is open.
  *
  * It also records the last commit. SQLite silently drops the part of a WAL that follows a damaged frame, and an emptied
  * file looks new, so such losses can only be noticed from outside the database. */

@@ -1,4 +1,6 @@
-/* Nothing is written to a file before it has passed the audit, and its WAL is not merged either. An existing database
+/* Opens and verifies the store's SQLite file, and has it repaired if it is damaged.
+ *
+ * Nothing is written to a file before it has passed the audit, and its WAL is not merged either. An existing database
  * opens on a full or read-only disk, so that the host keeps its DNS server. */
 #include "control/store/io/sqlite_open.h"
 

@@ -1,4 +1,6 @@
-/* The steps are ordered so that a crash loses nothing:
+/* Replaces a damaged SQLite file of the store with a copy of its intact rows.
+ *
+ * The steps are ordered so that a crash loses nothing:
  *
  * 1. The intact rows are copied to FILE.new, which is synced.
  * 2. Closing the original merges its WAL. Otherwise SQLite would apply that WAL to the new file.

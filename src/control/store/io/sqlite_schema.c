@@ -1,4 +1,5 @@
-/* The header of the file identifies the program (application_id) and the schema version (user_version). */
+/* Creates and checks the schema of the store's SQLite file. The header of the file identifies the program
+ * (application_id) and the schema version (user_version). */
 #include "control/store/io/sqlite_schema.h"
 
 #include <errno.h>

@@ -1,4 +1,6 @@
-/* The columns have no constraints except the unique key. The checksum covers their types, and a constraint would make
+/* Defines the tables of the store's SQLite file, and reads and checksums their rows.
+ *
+ * The columns have no constraints except the unique key. The checksum covers their types, and a constraint would make
  * quick_check reject the whole file for one damaged row. */
 #include "control/store/io/sqlite_table.h"
 

@@ -1,4 +1,6 @@
-/* A write must not hide damage that occurred while the server was running. Totals are therefore adjusted and never
+/* Changes rows of the store's SQLite file, together with their checksums and totals.
+ *
+ * A write must not hide damage that occurred while the server was running. Totals are therefore adjusted and never
  * recomputed, and a row that is changed in part keeps any error of its checksum. */
 #include "control/store/io/sqlite_writer.h"
 

@@ -1,4 +1,6 @@
-/* Every node follows Consul, and one stores the instances. A twin is an imported instance with the service, address
+/* Imports the instances of a running Consul into the registry.
+ *
+ * Every node follows Consul, and one stores the instances. A twin is an imported instance with the service, address
  * and port of one of ours. It is registered only until ours has a verdict, and lends ours its tags.
  *
  * While the listing is not current, no instance is added. After STALL_MS, the healthy ones become silent, so that the

@@ -1,4 +1,6 @@
-/* One timer drives the cycle: request, apply the listing in steps, pause.
+/* Follows Consul's catalog with a blocking HTTP query.
+ *
+ * One timer drives the cycle: request, apply the listing in steps, pause.
  *
  * The wait is short, because a blocked query reveals neither a lost leader nor a changed ACL. It also bounds the delay
  * after Consul's index has gone backwards. */
