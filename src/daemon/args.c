@@ -1,5 +1,5 @@
-/* One table defines the command-line options and their help texts. Shortcuts such as --dns set a configuration key.
- * Like -o, they are applied after the file and the environment, in command-line order. */
+/* Parses the command line of rollcalld. One table defines the options and their help texts. Shortcuts such as --dns set
+ * a configuration key. Like -o, they are applied after the file and the environment, in command-line order. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/args.h"

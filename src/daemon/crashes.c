@@ -1,4 +1,6 @@
-/* A signal handler appends the service that was being published to a file, and the next process adds the lines up:
+/* Counts the crashes that occur while a service is being published, and withholds a service that repeats them.
+ *
+ * A signal handler appends the service that was being published to a file, and the next process adds the lines up:
  *
  *     VERSION SERVICE CRASHES IS_DEREGISTERED RELEASED_S
  *

@@ -1,4 +1,5 @@
-/* Raises the alert "configuration". It names only a position, because an error message may quote a secret.
+/* Raises the alert "configuration" while a file that the server reads has an error. The alert names only a position,
+ * because an error message may quote a secret.
  *
  * Service files are watched. The other files are loaded again for as long as they fail, so that a correction ends the
  * alert even without a reload. */

@@ -1,5 +1,5 @@
-/* The alert "configuration". The last valid contents of a file stay in effect, which would hide an error in it until
- * the next start. Control thread only. */
+/* Raises the alert "configuration" while a file that the server reads has an error. The last valid contents of a file
+ * stay in effect, which would hide an error in it until the next start. Control thread only. */
 #ifndef DAEMON_FILE_ALERT_H
 #define DAEMON_FILE_ALERT_H
 

@@ -1,5 +1,5 @@
-/* Loads the files in sequence and stops at the first error. The script table is built and discarded here only to
- * validate it, so that -t also detects an unknown user. */
+/* Loads the configuration and the files that it names, in sequence, and stops at the first error. The script table is
+ * built and discarded here only to validate it, so that -t also detects an unknown user. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/inputs.h"

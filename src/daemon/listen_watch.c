@@ -1,4 +1,6 @@
-/* A missing address is never fatal, even if no other is left: a server that starts before DHCP has none, and would
+/* Reports the configured listen addresses that this host does not have.
+ *
+ * A missing address is never fatal, even if no other is left: a server that starts before DHCP has none, and would
  * otherwise depend on its supervisor to retry. */
 #include "daemon/listen_watch.h"
 

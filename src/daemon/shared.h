@@ -1,4 +1,4 @@
-/* The shared settings (platform/config/shared.h) in the daemon.
+/* Applies the settings that all nodes share through the store (platform/config/shared.h) to the running server.
  *
  *     SHARED APPLY ──► trial load ──► store ──► at every node: reload ──► copy in the state directory
  *

@@ -1,4 +1,6 @@
-/* Abstract sockets have no permissions, so each side checks that its peer runs as root or as the same user. Another
+/* Connects the old and the new process of a graceful upgrade through a Unix socket.
+ *
+ * Abstract sockets have no permissions, so each side checks that its peer runs as root or as the same user. Another
  * local user can bind the name first, so a unit then uses a file in its runtime directory. That user can still try
  * to prevent an upgrade by filling the backlog. */
 #include "config.h" /* _GNU_SOURCE */

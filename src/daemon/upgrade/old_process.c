@@ -1,4 +1,6 @@
-/* The header shows the protocol. Where possible, its steps run at the end of an event loop iteration
+/* Hands the running server over to the new process in a graceful upgrade.
+ *
+ * The header shows the protocol. Where possible, its steps run at the end of an event loop iteration
  * (old_process_tick), because only then is no operation half complete.
  *
  * Failure handling:
