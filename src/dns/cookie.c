@@ -1,4 +1,6 @@
-/* A server cookie consists of a version, a timestamp and a keyed hash (RFC 9018 section 4):
+/* Creates and validates DNS server cookies.
+ *
+ * A server cookie consists of a version, a timestamp and a keyed hash (RFC 9018 section 4):
  *
  *     │ client cookie, 8 │ 1 │ 0 0 0 │ time, 4 │ hash, 8 │
  *     └──── hashed with the client address ────┘

@@ -1,4 +1,6 @@
-/* ldns formats the records. The header and section titles are written here, to show the status first as dig does and to
+/* Formats DNS messages as text.
+ *
+ * ldns formats the records. The header and section titles are written here, to show the status first as dig does and to
  * omit the timing of a query that was never sent. */
 #include "dns/message.h"
 

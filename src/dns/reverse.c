@@ -1,4 +1,5 @@
-/* Accepts only the canonical reverse name of an address. Leading zeros and partial addresses are rejected. */
+/* Converts between IP addresses and their reverse DNS names. Only the canonical name of an address is accepted. Leading
+ * zeros and partial addresses are rejected. */
 #include "dns/reverse.h"
 
 #include <stdio.h>

@@ -1,4 +1,6 @@
-/* ldns describes the fields of each type and converts them, one field at a time. Its parser for whole records is not
+/* Converts the names, types and RDATA in a zone file from text to wire format.
+ *
+ * ldns describes the fields of each type and converts them, one field at a time. Its parser for whole records is not
  * used, because it splits words differently from BIND and NSD.
  *
  * ldns is too permissive: it wraps large numbers (`MX 70000` becomes 4464), ignores trailing text and pads an odd

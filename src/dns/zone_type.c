@@ -1,5 +1,5 @@
-/* The fields of each record type, which come from ldns with a few corrections, and validation of the wire format that
- * response building and clients rely on. Unknown types are accepted as opaque data. */
+/* Describes the fields of each DNS record type, and validates the wire format that response building and clients rely
+ * on. The fields come from ldns, with a few corrections. Unknown types are accepted as opaque data. */
 #include "dns/zone_type.h"
 
 #include <arpa/inet.h>
