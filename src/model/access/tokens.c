@@ -1,4 +1,6 @@
-/* A token set is immutable, and is built again whenever a token changes. It holds hashes instead of secrets, and is
+/* Parses access tokens and their rights, and looks up the token that a client presents.
+ *
+ * A token set is immutable, and is built again whenever a token changes. It holds hashes instead of secrets, and is
  * sorted by them. The time of a lookup therefore reveals nothing about a secret. */
 #include "model/access/access.h"
 

@@ -1,4 +1,5 @@
-/* See usage.h. The hashes need no secret seed: admins choose the names, and a name has few addresses. */
+/* Records which addresses have used each access token. The hashes need no secret seed: admins choose the names, and a
+ * name has few addresses. */
 #include "model/access/usage.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* See agents.h. */
+/* Finds the instances of an agent by the suffix of their IDs. */
 #include "model/registry/agents.h"
 
 #include "base/array.h"

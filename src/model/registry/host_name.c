@@ -1,4 +1,5 @@
-/* Each lookup compares the rival claims again, so there is no cached decision that could go stale. */
+/* Decides which host gets a name or an address that several hosts claim. Each lookup compares the rival claims again,
+ * so there is no cached decision that could go stale. */
 #include "model/registry/host_name.h"
 
 #include <stdio.h>

@@ -1,5 +1,5 @@
-/* Says whether a name has an instance, and why. It adds the options of a service to the name's choice
- * (grade/choice.h). Everything that shows or exports instances uses this result. */
+/* Decides whether the responses for a DNS name include an instance, and why. It adds the options of a service to the
+ * name's choice (grade/choice.h). Everything that shows or exports instances uses this result. */
 #ifndef MODEL_REGISTRY_SERVED_H
 #define MODEL_REGISTRY_SERVED_H
 

@@ -1,4 +1,5 @@
-/* All input is untrusted: host names come from registering clients, and their addresses from name servers. */
+/* Parses, validates and formats the addresses of instances.
+ * All input is untrusted: host names come from registering clients, and their addresses from name servers. */
 #include "config.h" /* _GNU_SOURCE */
 #include "model/spec/address.h"
 

@@ -1,4 +1,5 @@
-/* See listed_names.h. The server and the client share this code, so that they agree on the keys of "records". */
+/* Enumerates the DNS names under which an instance is listed. The server and the client share this code, so that they
+ * agree on the keys of "records". */
 #include "model/spec/listed_names.h"
 
 #include <stdio.h>

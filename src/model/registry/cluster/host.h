@@ -1,5 +1,6 @@
-/* The addresses of this node's host. A host-bound instance is judged by checks that say nothing about its address, so
- * one that has OWN_ADDRESS is critical while its node lacks that address. */
+/* Detects that a cluster node no longer has the IP address of an instance that is bound to it. A host-bound instance is
+ * judged by checks that say nothing about its address, so one that has OWN_ADDRESS is critical while its node lacks
+ * that address. */
 #ifndef MODEL_REGISTRY_CLUSTER_HOST_H
 #define MODEL_REGISTRY_CLUSTER_HOST_H
 

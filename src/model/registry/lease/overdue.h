@@ -1,4 +1,5 @@
-/* RENEW_TIMEOUT. These functions do nothing for an instance that lacks the attribute. */
+/* Detects that a client has not renewed a lease within the instance's RENEW_TIMEOUT. These functions do nothing for an
+ * instance that lacks the attribute. */
 #ifndef MODEL_REGISTRY_LEASE_OVERDUE_H
 #define MODEL_REGISTRY_LEASE_OVERDUE_H
 

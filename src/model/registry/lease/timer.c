@@ -1,4 +1,4 @@
-/* The single timer of an entry, which fires at its earliest deadline.
+/* Sets the single timer of a registry entry, which fires at its earliest deadline.
  *
  * Renewals do not move the timer. When it fires, it usually finds that the deadline has moved and is simply rearmed. */
 #include "model/registry/lease/timer.h"

@@ -1,4 +1,4 @@
-/* The timer of an entry. */
+/* Sets the timer that fires at the earliest deadline of a registered instance. */
 #ifndef MODEL_REGISTRY_LEASE_TIMER_H
 #define MODEL_REGISTRY_LEASE_TIMER_H
 

@@ -1,4 +1,5 @@
-/* What the write of a setting does for an override: merging, marking its target, and the drain time. */
+/* Implements the callbacks that run when an operator's override is written. They merge it with the stored one, mark its
+ * target for an update, and compute how long a host's drain takes. */
 #include "model/registry/override/apply.h"
 
 #include <string.h>
