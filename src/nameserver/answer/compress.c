@@ -1,4 +1,6 @@
-/* A name is compressed against the QNAME and against the first names in the response's RDATA. Suffixes must match in
+/* Compresses the domain names in the records of a DNS response.
+ *
+ * A name is compressed against the QNAME and against the first names in the response's RDATA. Suffixes must match in
  * case too, so that a client that randomises the case of its queries still receives the zone's spelling (RFC 4343
  * section 4.1). */
 #include "nameserver/answer/compress.h"

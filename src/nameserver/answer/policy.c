@@ -1,4 +1,5 @@
-/* docs/design/answer.md explains the modes. */
+/* Translates the answer mode of a service into rules for its A and AAAA records.
+ * docs/design/answer.md explains the modes. */
 #include "nameserver/answer/policy.h"
 
 #define BALANCED_ANSWERS 8 /* The default of max_answers for balanced responses. */

@@ -1,4 +1,6 @@
-/* The first query for a name follows a chain of pointers, and in a large registry each step misses the CPU caches:
+/* Prefetches into the CPU caches the data that a batch of DNS queries will need.
+ *
+ * The first query for a name follows a chain of pointers, and in a large registry each step misses the CPU caches:
  *
  *     service or tag    name ──► member list ──► chunk ──► members ──► specs
  *     instance          member index ──► member ──► spec, and service ──► member list

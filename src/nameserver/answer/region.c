@@ -1,4 +1,6 @@
-/* The publisher plans which regions serve each region's clients (nameserver/answer/db/spillover.h). A worker only
+/* Selects the region whose instances a DNS client receives.
+ *
+ * The publisher plans which regions serve each region's clients (nameserver/answer/db/spillover.h). A worker only
  * locates the client and draws one region from that plan. */
 #include "nameserver/answer/region.h"
 

@@ -1,4 +1,6 @@
-/* Each token bucket is stored as one number: the time at which it will be full again. A response advances that time by
+/* Limits the rate of DNS responses to each client network, with token buckets.
+ *
+ * Each token bucket is stored as one number: the time at which it will be full again. A response advances that time by
  * 1/rate seconds, to at most one second in the future.
  *
  * The table is set-associative. A full row evicts the bucket with the most tokens. A limited network has the fewest, so

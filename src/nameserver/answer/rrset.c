@@ -1,4 +1,5 @@
-/* Each RRset expires with the earliest lease of its members, which caps its TTL. */
+/* Encodes the instances of a service as DNS records of one type.
+ * Each RRset expires with the earliest lease of its members, which caps its TTL. */
 #include "nameserver/answer/rrset.h"
 
 #include <string.h>

@@ -1,4 +1,6 @@
-/* A cached template is current while its stamp matches, which covers the version of the member list and the snapshot.
+/* Finds the response template for a DNS name, and rebuilds it if the cached one is outdated.
+ *
+ * A cached template is current while its stamp matches, which covers the version of the member list and the snapshot.
  *
  * Renewals do not change the version. A template therefore records the earliest lease expiry that it saw, which can
  * only make the TTL too short, and is rebuilt when that bound would start to shorten it. By then most instances have

@@ -1,4 +1,6 @@
-/* A response holds only a few of a large service's instances, so a template need not hold all of them. The members are
+/* Samples the instances of a large service for its DNS response template.
+ *
+ * A response holds only a few of a large service's instances, so a template need not hold all of them. The members are
  * divided into windows, and a template is built from one at a time.
  *
  *     members    a b c | d e f | g h i | j k l        Each window has one member of every block, so it is a sample of

@@ -1,4 +1,6 @@
-/* Local data is trusted for all names, an upstream for all but the local ones and those of other clusters, and a
+/* Decides which records of a DNS response can be trusted, given the source that sent it.
+ *
+ * Local data is trusted for all names, an upstream for all but the local ones and those of other clusters, and a
  * delegated server only for the names in its zone. */
 #include "nameserver/forward/chain.h"
 

@@ -1,5 +1,6 @@
-/* The reverse names of hosts, as a local resolver finds them. The default upstreams name an address if they can.
- * For a private address that they do not name, chase.c then asks the servers of the live routes. */
+/* Helps a local resolver to answer reverse (PTR) queries for the addresses of hosts. The default upstreams name an
+ * address if they can. For a private address that they do not name, chase.c then asks the servers of the live
+ * routes. */
 #ifndef NAMESERVER_FORWARD_HOST_PTR_H
 #define NAMESERVER_FORWARD_HOST_PTR_H
 

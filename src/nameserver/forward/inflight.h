@@ -1,4 +1,4 @@
-/* Waiters, and the in-flight queries that they wait for. */
+/* Manages the forwarder's in-flight upstream queries, and the client queries (waiters) that wait for them. */
 #ifndef NAMESERVER_FORWARD_INFLIGHT_H
 #define NAMESERVER_FORWARD_INFLIGHT_H
 

@@ -1,4 +1,6 @@
-/* Each name is decompressed, renamed and written again. Owner names are compressed against the question. Names in RDATA
+/* Rewrites the domain names in a forwarded DNS response, or appends its records to another response.
+ *
+ * Each name is decompressed, renamed and written again. Owner names are compressed against the question. Names in RDATA
  * are not compressed, because some clients reject pointers there (RFC 2782, RFC 3597 section 4). The response can
  * therefore grow beyond the size limit. */
 #include "nameserver/forward/rename.h"

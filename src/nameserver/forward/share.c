@@ -1,4 +1,6 @@
-/* A waiter counts against its client's address, its socket, and each domain above its name. Two queries are compared
+/* Divides the DNS forwarder's slots for waiting queries (waiters) fairly among clients, sockets and zones.
+ *
+ * A waiter counts against its client's address, its socket, and each domain above its name. Two queries are compared
  * where their names part: x.y.slow.co.uk and www.bbc.co.uk by the waiters in slow.co.uk and in bbc.co.uk. This needs no
  * knowledge of zone cuts or public suffixes, and random labels further left gain nothing.
  *

@@ -1,4 +1,5 @@
-/* Divides the waiter slots among zones, sockets and clients when they run short. See docs/design/forward.md. */
+/* Divides the DNS forwarder's slots for waiting queries (waiters) among zones, sockets and clients when they run short.
+ * See docs/design/forward.md. */
 #ifndef NAMESERVER_FORWARD_SHARE_H
 #define NAMESERVER_FORWARD_SHARE_H
 

@@ -1,4 +1,6 @@
-/* Each cached host is in exactly one of four states:
+/* Caches the addresses of host names, and schedules the lookups that refresh them.
+ *
+ * Each cached host is in exactly one of four states:
  *
  *     subscribe ──► queued (or urgent) ──due──► running ──done──► wheel, until the TTL expires ──► queued
  *                                                  │

@@ -1,4 +1,6 @@
-/* Keeps one target per distinct host name and token, with its instances and with the inputs that its addresses came
+/* Keeps the addresses of instances that are registered by host name up to date.
+ *
+ * It has one target per distinct host name and token, with its instances and with the inputs that its addresses came
  * from. Tokens do not share a target, because its lookups would wait in the queue of the first.
  *
  *     instance ──► target ──► inputs: services, external names, the zones

@@ -1,4 +1,6 @@
-/* c-ares has parsers for address records, but they drop the owner names, and the CNAME records of an NXDOMAIN
+/* Reads the addresses of a host name from the response to an A or AAAA query.
+ *
+ * c-ares has parsers for address records, but they drop the owner names, and the CNAME records of an NXDOMAIN
  * response. */
 #include "nameserver/hostnames/response.h"
 

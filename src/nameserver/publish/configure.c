@@ -1,4 +1,4 @@
-/* Applies the configuration. A reload takes the cheapest of three paths:
+/* Applies the configuration to the published DNS data. A reload takes the cheapest of three paths:
  *
  * - If the inputs of the snapshot are unchanged (reload_key.c), it stays.
  * - If the domains are unchanged, a new snapshot gets new static names and shares the nodes of the registered names.

@@ -1,6 +1,6 @@
-/* Says what a DNS name has of one instance, for LIST, EXPLAIN and Consul's API. It asks the rules that workers apply
- * (nameserver/answer), but of the latest members and policy, which may not be published yet. The result therefore
- * always agrees with the states that a client reads with it. */
+/* Reports whether the records of a DNS name include a given instance, and why, for LIST, EXPLAIN and Consul's API. It
+ * asks the rules that workers apply (nameserver/answer), but of the latest members and policy, which may not be
+ * published yet. The result therefore always agrees with the states that a client reads with it. */
 #include "nameserver/publish/private.h"
 
 #include "nameserver/answer/policy.h"

@@ -1,4 +1,6 @@
-/* publish_effect edits the drafts of the member lists that a change affects (instances.c), and publish_flush swaps them
+/* Publishes the changes of the registry to the threads that answer DNS queries.
+ *
+ * publish_effect edits the drafts of the member lists that a change affects (instances.c), and publish_flush swaps them
  * in (names.c). The cost depends on the names of the changed instances, not on the size of their services or on which
  * names clients query.
  *

@@ -1,5 +1,6 @@
-/* Regional answers. A member's slot holds its region, and a name whose members are in several regions has a plan that
- * says which regions serve the clients of each region (nameserver/answer/db/spillover.h).
+/* Prepares regional answers, which give DNS clients the instances in their own region. A member's slot holds its
+ * region, and a name whose members are in several regions has a plan that says which regions serve the clients of each
+ * region (nameserver/answer/db/spillover.h).
  *
  * A response contains the instances of a single region, because clients do not reliably use the first record, and a
  * mixture would always send some of them to a remote region. The worker chooses the region per query, by the plan. An

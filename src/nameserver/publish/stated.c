@@ -1,5 +1,6 @@
-/* The names of stated IDs (ATTRIBUTE_STATED_ID). Unlike an exact ID, several instances can share one, so it has a
- * member list. Its slots ignore health: a member is MEMBER_UP while its client is heard, and MEMBER_DOWN otherwise. */
+/* Publishes the DNS names of stated IDs, which are second IDs of instances (ATTRIBUTE_STATED_ID). Unlike an exact ID,
+ * several instances can share one, so it has a member list. Its slots ignore health: a member is MEMBER_UP while its
+ * client is heard, and MEMBER_DOWN otherwise. */
 #include "nameserver/publish/private.h"
 
 #include "base/text/cstr.h"

@@ -1,4 +1,5 @@
-/* Virtual addresses. Their names are static names, so workers need no code for them.
+/* Publishes virtual addresses, which are fixed IP addresses for services, and finds the instances behind them. Their
+ * names are static names, so workers need no code for them.
  *
  * The targets of an address are computed on request, in three steps: collect the usable addresses of the served
  * instances, weigh them by region and priority, and keep one half if the name has two addresses. */

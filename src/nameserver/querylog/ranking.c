@@ -1,4 +1,5 @@
-/* A set-associative table that evicts the lowest count of a set, so a flood of random names displaces only itself. */
+/* Counts the most frequent keys of a stream, such as query names, in fixed memory.
+ * A set-associative table evicts the lowest count of a set, so a flood of random names displaces only itself. */
 #include "nameserver/querylog/ranking.h"
 
 #include "base/hash.h"

@@ -1,4 +1,6 @@
-/* Entries are contiguous. One that starts near the end of the ring extends into spare memory after it, and the same
+/* Implements the lock-free ring buffer that carries logged DNS responses from one thread to another.
+ *
+ * Entries are contiguous. One that starts near the end of the ring extends into spare memory after it, and the same
  * number of bytes at the start of the ring remains unused. */
 #include "nameserver/querylog/ring.h"
 

@@ -1,4 +1,6 @@
-/* The requests run one at a time, in order. All workers flush at once, and each wakes the control thread when it has
+/* Carries out requests to flush the caches of forwarded DNS responses and resolved host names.
+ *
+ * The requests run one at a time, in order. All workers flush at once, and each wakes the control thread when it has
  * finished. */
 #include "nameserver/workers/flush.h"
 

@@ -1,4 +1,6 @@
-/* If the first address shares k bits with the client's nearest source address, the addresses that tie with it under
+/* Selects the addresses of an A or AAAA response so that the load stays balanced even if the client sorts them.
+ *
+ * If the first address shares k bits with the client's nearest source address, the addresses that tie with it under
  * rule 9 of RFC 6724 are those that share k + 1 bits with it. Members are sorted, so these are its neighbours:
  *
  *     client 10.0.0.20      members     .5  .6 | .21 | .22 .23 | .70 .99

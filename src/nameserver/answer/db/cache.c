@@ -1,4 +1,6 @@
-/* Eviction gives templates a second chance: the oldest one moves to the end of the list if it was used, and is freed
+/* Implements each DNS worker's cache of response templates.
+ *
+ * Eviction gives templates a second chance: the oldest one moves to the end of the list if it was used, and is freed
  * otherwise. It runs when a template is stored, and periodically. */
 #include "nameserver/answer/db/cache.h"
 

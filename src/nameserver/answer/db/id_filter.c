@@ -1,6 +1,8 @@
-/* Open addressing over 32-bit words. Entries never move while readers can see them: insertion fills an empty slot or a
- * tombstone, and removal leaves a tombstone. Above three quarters full, the block is replaced by a copy without
- * tombstones and with at least an eighth of headroom, so the amortised cost of a change is constant. */
+/* Implements a set of label hashes that threads can read without locks.
+ *
+ * The set uses open addressing over 32-bit words. Entries never move while readers can see them: insertion fills an
+ * empty slot or a tombstone, and removal leaves a tombstone. Above three quarters full, the block is replaced by a copy
+ * without tombstones and with at least an eighth of headroom, so the amortised cost of a change is constant. */
 #include "nameserver/answer/db/id_filter.h"
 
 #include <stdlib.h>

@@ -1,4 +1,5 @@
-/* The index compares only hashes, so each candidate's key is verified here. */
+/* Finds the instance that a DNS name of the form ID.SERVICE refers to.
+ * The index compares only hashes, so each candidate's key is verified here. */
 #include "nameserver/answer/db/lookup.h"
 
 #include <string.h>

@@ -1,5 +1,7 @@
-/* Open addressing, in blocks that grow by three fifths. Entries never move while readers can see them: removal leaves a
- * tombstone, and a full block is replaced by a copy.
+/* Implements the hash index that finds an instance by its DNS name or its IP address.
+ *
+ * The index uses open addressing, in blocks that grow by three fifths. Entries never move while readers can see them:
+ * removal leaves a tombstone, and a full block is replaced by a copy.
  *
  * Thousands of instances may share one address. Stored inline, they would lengthen the probe sequences of other
  * keys, so they move to an overflow block keyed by a hash of their registration order. */

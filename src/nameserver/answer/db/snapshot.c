@@ -1,4 +1,6 @@
-/* The names of a snapshot form one tree per apex. Every published name and every name between it and its apex has a
+/* Maintains the snapshot of DNS names from which the worker threads answer queries.
+ *
+ * The names of a snapshot form one tree per apex. Every published name and every name between it and its apex has a
  * node, so a name without a node does not exist (RFC 8020). A node lives while it is published or has children.
  *
  * Parents are created before their children and removed after them, so a reader never finds a name without its

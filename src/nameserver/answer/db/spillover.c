@@ -1,4 +1,6 @@
-/* The plan is first computed as flows of load between regions, in units of expected weight. Each region's flows are
+/* Plans which other regions serve the clients of a region that has too few healthy instances.
+ *
+ * The plan is first computed as flows of load between regions, in units of expected weight. Each region's flows are
  * then converted to slots.
  *
  * Weights are scaled so that the total expected weight has SCALE_BITS bits. Every product then fits in 64 bits, and

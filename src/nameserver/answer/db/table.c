@@ -1,4 +1,6 @@
-/* A lookup selects a shard, probes its slots linearly and compares a 16-bit fingerprint before it dereferences a node,
+/* Implements the hash table of published DNS names, which worker threads read without locks.
+ *
+ * A lookup selects a shard, probes its slots linearly and compares a 16-bit fingerprint before it dereferences a node,
  * so the first node that it reads is nearly always the right one.
  *
  * The writer never moves entries that readers may be probing. Insertion fills an empty slot or a tombstone, and removal

@@ -1,4 +1,6 @@
-/* The weighted round-robin schedule is computed when a template is built, so a query only looks up a slot.
+/* Computes weighted round-robin schedules for the records of a DNS name.
+ *
+ * A schedule is computed when a template is built, so a query only looks up a slot.
  *
  * wrr_counts gives each member a number of slots, and wrr_spread orders them. The j-th of a member's c slots is due at
  * (j + phase) / c of the cycle, with a different phase for each member. Sorting by due time yields a smooth order, in

@@ -1,4 +1,4 @@
-/* Stores a struct defaults_memory as text:
+/* Saves and loads what the forwarder remembers of the host's name servers (struct defaults_memory), as text:
  *
  *     version 1
  *     switched                 one line for each flag that is set

@@ -1,5 +1,5 @@
-/* Feeds nameserver/forward/defaults.h: reads resolv.conf and the host's records, and keeps the memory in the state
- * directory. */
+/* Reads resolv.conf and the host's other records of its name servers, from which nameserver/forward/defaults.h chooses
+ * the default upstreams. It keeps the struct defaults_memory in the state directory. */
 #ifndef NAMESERVER_FORWARD_IO_SOURCES_H
 #define NAMESERVER_FORWARD_IO_SOURCES_H
 

@@ -1,6 +1,6 @@
-/* Performs the I/O that nameserver/forward/forward.h requests. Each socket is connected to its upstream, so the kernel
- * drops packets from other addresses and reports a closed port. The kernel chooses a random source port. A TCP socket
- * carries a single query: connect, write, read the response, close.
+/* Performs the socket I/O of the DNS forwarder (nameserver/forward/forward.h). Each socket is connected to its
+ * upstream, so the kernel drops packets from other addresses and reports a closed port. The kernel chooses a random
+ * source port. A TCP socket carries a single query: connect, write, read the response, close.
  *
  * A waiter number is an index into `waiters`, which stores the destination of the response: a TCP client, or a UDP peer
  * with the socket and local address on which its query arrived.

@@ -1,4 +1,5 @@
-/* ev_stat is unsuitable: it does not follow symbolic links, and misses a second change within one second. */
+/* Watches files for changes with inotify.
+ * ev_stat is unsuitable: it does not follow symbolic links, and misses a second change within one second. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "nameserver/forward/io/watch.h"

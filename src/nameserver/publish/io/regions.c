@@ -1,4 +1,6 @@
-/* An instance may name an unknown region, because the [region] section may be added later or exist on another node. The
+/* Logs when traffic spills over to other regions, and when an instance names an unknown region.
+ *
+ * An instance may name an unknown region, because the [region] section may be added later or exist on another node. The
  * name is more likely a typo, however, and the instance is then served to clients in all regions. A warning is
  * therefore logged once per unknown name. */
 #include "nameserver/publish/io/regions.h"

@@ -1,4 +1,5 @@
-/* All zone files are read before anything is applied, so a reload with an invalid file changes nothing. */
+/* Loads the zone files of the configured domains.
+ * All zone files are read before anything is applied, so a reload with an invalid file changes nothing. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "dns/io/zone_file.h"

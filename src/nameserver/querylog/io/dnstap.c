@@ -1,4 +1,6 @@
-/* libfstrm provides the framing and the socket handshake. Its own I/O thread is not used, because it discards messages
+/* Writes DNS responses to a file or socket in the dnstap format.
+ *
+ * libfstrm provides the framing and the socket handshake. Its own I/O thread is not used, because it discards messages
  * without counting them, and its file writer truncates the file and never flushes. */
 #include "config.h" /* _GNU_SOURCE */
 
