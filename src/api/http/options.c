@@ -97,7 +97,7 @@ static const struct option options[] = {
      .sharing = OPTION_SHARED,
      .help = "Whether each host that calls the Consul API is an agent of its own, with its own IDs and listings. With "
              "no, each server is one agent, as programs that share a Consul agent expect. The value auto means yes in "
-             "a cluster. On a standalone server it means no, with a warning when two hosts contend for an ID."},
+             "a cluster. On a standalone server it means no, with a warning when two hosts use the same ID."},
     {"http", "clients", &option_count, AT(clients), .value = "2000", .min = 1, .max = 1000000,
      .help = "Maximum number of HTTP connections, plus one eighth for new clients. At the limit, the server closes "
              "unauthenticated connections first, then those of the token that has the most."},

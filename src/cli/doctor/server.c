@@ -558,7 +558,7 @@ static void check_id_conflict(struct doctor *d)
     doctor_advise_config(d, "reload");
     buf_puts(&d->advice, "# Use no instead if the clients are containers that are meant to share one agent.\n"
                          "[http]\nagent_per_host = yes\n");
-    doctor_report(d, DOCTOR_WARNING, "Consul clients on two hosts contend for an ID: %s", conflict);
+    doctor_report(d, DOCTOR_WARNING, "Consul clients on two hosts use the same ID: %s", conflict);
 }
 
 void doctor_consul(struct doctor *d)

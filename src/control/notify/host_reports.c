@@ -2,7 +2,7 @@
  *
  * An agent repeats its report, so a lost write or a wrong deletion heals by itself. A saved report is one line:
  *
- *     TOKEN NAME ADDRESS VERSION LOOKUP FAULT_S RIVAL_S PRESENT_UNTIL_S HAS_INVALID_FILE
+ *     TOKEN NAME ADDRESS VERSION LOOKUP FAULT_S CONFLICT_S PRESENT_UNTIL_S HAS_INVALID_FILE
  *
  * Release 2.1 ignores the last field, and omits it.
  * It names no node and no time of hearing, so neither a repetition nor a move to another node changes it. */
@@ -23,29 +23,29 @@
 #include "model/registry/override/override.h"
 #include "model/registry/token/token.h"
 
-#define WORD_MAX       63
-#define WORD_BYTES     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.:_+~@-"
-#define VALUE_MAX      (8 * (WORD_MAX + 1))
-#define SUBJECT_MAX    (3 * WORD_MAX)
-#define TOKEN_SLOTS    1024 /* Token names are hashed to this many counters. */
-#define SAVE_BATCH     100  /* reports in SAVE_MS, so that a change of all hosts leaves the store to others */
-#define SAVE_MS        200
-#define JUDGE_MS       5000
-#define ABSENT_MS      (3 * HOST_REPORT_INTERVAL_MS)
-#define DEPARTED_MS    (3600 * 1000)
-#define DAY_S          (24 * 3600)
-#define FAULT_WAIT_S   30 /* It outlasts one failed lookup, and lets all hosts notice a shared fault. */
-#define RIVAL_WAIT_S   60 /* A machine that was replaced, or got a new address, has lost its old instances by then. */
-#define SINGLE_MAX     10 /* The lookups of more hosts than this are one alert. */
-#define RAISED_MAX     30 /* No further name raises an alert. */
-#define SHARED_SUBJECT "resolvers"
-#define FILES_SUBJECT  "configuration of hosts"
+#define WORD_MAX        63
+#define WORD_BYTES      "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.:_+~@-"
+#define VALUE_MAX       (8 * (WORD_MAX + 1))
+#define SUBJECT_MAX     (3 * WORD_MAX)
+#define TOKEN_SLOTS     1024 /* Token names are hashed to this many counters. */
+#define SAVE_BATCH      100  /* reports in SAVE_MS, so that a change of all hosts leaves the store to others */
+#define SAVE_MS         200
+#define JUDGE_MS        5000
+#define ABSENT_MS       (3 * HOST_REPORT_INTERVAL_MS)
+#define DEPARTED_MS     (3600 * 1000)
+#define DAY_S           (24 * 3600)
+#define FAULT_WAIT_S    30 /* It outlasts one failed lookup, and lets all hosts notice a shared fault. */
+#define CONFLICT_WAIT_S 60 /* A machine that was replaced, or got a new address, has lost its old instances by then. */
+#define SINGLE_MAX      10 /* The lookups of more hosts than this are one alert. */
+#define RAISED_MAX      30 /* No further name raises an alert. */
+#define SHARED_SUBJECT  "resolvers"
+#define FILES_SUBJECT   "configuration of hosts"
 
 struct saved_report {
     char token[WORD_MAX + 1], name[WORD_MAX + 1], address[WORD_MAX + 1], version[WORD_MAX + 1];
     enum lookup_state lookup;
-    uint64_t fault_s; /* Unix time since which `lookup` has been a fault, or 0. */
-    uint64_t rival_s; /* Unix time since which another host has had the name, or 0. */
+    uint64_t fault_s;    /* Unix time since which `lookup` has been a fault, or 0. */
+    uint64_t conflict_s; /* Unix time since which another host has had the name, or 0. */
     /* In a cluster, only instances show the other nodes that an agent runs. One without any counts until this time. */
     uint64_t present_until_s;
     bool has_invalid_file;
@@ -209,9 +209,9 @@ static const char *name_holder_of(const struct host_reports *all, const struct r
     return registry_name_holder(all->deps.registry, h->saved.name, h->saved.address, h->host);
 }
 
-static bool has_lasting_rival(const struct host_reports *all, const struct report_record *h)
+static bool has_lasting_conflict(const struct host_reports *all, const struct report_record *h)
 {
-    return h->saved.rival_s != 0 && now_s(all) >= h->saved.rival_s + RIVAL_WAIT_S;
+    return h->saved.conflict_s != 0 && now_s(all) >= h->saved.conflict_s + CONFLICT_WAIT_S;
 }
 
 /* ── the store ── */
@@ -219,7 +219,7 @@ static bool has_lasting_rival(const struct host_reports *all, const struct repor
 static size_t format_value(const struct saved_report *s, char out[VALUE_MAX])
 {
     return (size_t)snprintf(out, VALUE_MAX, "%s %s %s %s %s %" PRIu64 " %" PRIu64 " %" PRIu64 " %d\n", s->token,
-                            s->name, s->address, s->version, lookup_state_name(s->lookup), s->fault_s, s->rival_s,
+                            s->name, s->address, s->version, lookup_state_name(s->lookup), s->fault_s, s->conflict_s,
                             s->present_until_s, s->has_invalid_file);
 }
 
@@ -255,7 +255,7 @@ static bool parse_value(const char *value, size_t len, struct saved_report *out)
     _Static_assert(WORD_MAX == 63, "the formats here and in host_reports_load have this width");
     CSTR_COPY_N(line, value, len);
     int n = sscanf(line, "%63s %63s %63s %63s %63s %" SCNu64 " %" SCNu64 " %" SCNu64 " %c", out->token, out->name,
-                   out->address, out->version, lookup, &out->fault_s, &out->rival_s, &out->present_until_s, &flag);
+                   out->address, out->version, lookup, &out->fault_s, &out->conflict_s, &out->present_until_s, &flag);
     out->has_invalid_file = flag == '1';
     return n >= 8 && lookup_state_parse(lookup, &out->lookup);
 }
@@ -333,9 +333,9 @@ int host_reports_put(struct host_reports *all, const struct reporter *from, cons
 
     const char *holder = name_holder_of(all, h);
     if (holder == NULL)
-        h->saved.rival_s = 0;
-    else if (h->saved.rival_s == 0)
-        h->saved.rival_s = now_s(all);
+        h->saved.conflict_s = 0;
+    else if (h->saved.conflict_s == 0)
+        h->saved.conflict_s = now_s(all);
     bool is_known_to_others = all->deps.nodes == NULL || host_of_instances(all, h) != NULL;
     if (!is_known_to_others && h->saved.present_until_s < now_s(all) + DAY_S / 2)
         h->saved.present_until_s = now_s(all) + DAY_S;
@@ -344,7 +344,7 @@ int host_reports_put(struct host_reports *all, const struct reporter *from, cons
     if (strcmp(before, after) != 0 && list_is_empty(&h->unsaved))
         list_push(&all->unsaved, &h->unsaved);
     note_presence(all, h);
-    *name_holder = has_lasting_rival(all, h) ? holder : NULL;
+    *name_holder = has_lasting_conflict(all, h) ? holder : NULL;
     return 0;
 }
 
@@ -423,7 +423,7 @@ static void judge_name(struct host_reports *all, const struct report_record *h)
     if (holder == NULL)
         return;
     snprintf(subject, sizeof(subject), "hostname %s", label_fold(h->saved.name, folded));
-    bool is_due = has_lasting_rival(all, h) && all->raised.by_key.len < RAISED_MAX;
+    bool is_due = has_lasting_conflict(all, h) && all->raised.by_key.len < RAISED_MAX;
     if (!is_due && !has_alert(all, subject))
         return;
     snprintf(reason, sizeof(reason), "%s and %s have this name, so DNS has none for the second; " HOST_RENAME_ADVICE,

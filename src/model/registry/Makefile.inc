@@ -38,8 +38,8 @@ libregistry_a_SOURCES = \
 	src/model/registry/health/reason.c \
 	src/model/registry/health/results.c \
 	src/model/registry/health/results.h \
-	src/model/registry/health/tag_contest.c \
-	src/model/registry/health/tag_contest.h \
+	src/model/registry/health/tag_change.c \
+	src/model/registry/health/tag_change.h \
 	src/model/registry/health/verdict.c \
 	src/model/registry/health/verdict.h \
 	src/model/registry/host.h \

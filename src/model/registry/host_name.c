@@ -1,5 +1,5 @@
-/* Decides which host gets a name or an address that several hosts claim. Each lookup compares the rival claims again,
- * so there is no cached decision that could go stale. */
+/* Decides which host gets a name or an address that several hosts claim. Each lookup compares the claims again, so
+ * there is no cached decision that could go stale. */
 #include "model/registry/host_name.h"
 
 #include <stdio.h>
@@ -13,12 +13,12 @@
 #include "base/xalloc.h"
 #include "model/registry/private.h"
 
-#define INVITED    "host-" /* The prefix of an invitation's tokens; see cli/setup/tokens.sh. */
-#define RIVALS_MAX 8       /* No claim waits behind this many, which keeps lookups short. */
-#define FLOOD_MAX  64      /* The nodes may disagree on a name for which one token has this many rival claims. */
+#define INVITED   "host-" /* The prefix of an invitation's tokens; see cli/setup/tokens.sh. */
+#define AHEAD_MAX 8       /* No claim waits behind this many, which keeps lookups short. */
+#define FLOOD_MAX 64      /* The nodes may disagree on a name for which one token has this many competing claims. */
 
 /* The keyed hash stands for the text, as in lease/hosts.c. */
-#define FOR_EACH_RIVAL(part, r, key, text)                                                                             \
+#define FOR_EACH_CLAIM(part, r, key, text)                                                                             \
     MAP_FOR_EACH_HASH (struct claim_part, part, &(r)->hosts.claimed[key], node, text_hash(r, text))
 
 static uint64_t text_hash(const struct registry *r, const char *text)
@@ -141,12 +141,12 @@ static bool poses_as_server(const struct registry *r, const struct host_claim *c
 static const struct host_claim *find_holder(const struct registry *r, enum claim_key key, const char *text)
 {
     const struct host_claim *first = NULL, *successor = NULL;
-    FOR_EACH_RIVAL (part, r, key, text)
+    FOR_EACH_CLAIM (part, r, key, text)
         if (part->claim->n_instances > 0 && precedes(part->claim, first, key) && !poses_as_server(r, part->claim))
             first = part->claim;
     if (first == NULL || first->n_alive > 0)
         return first;
-    FOR_EACH_RIVAL (part, r, key, text) {
+    FOR_EACH_CLAIM (part, r, key, text) {
         const struct host_claim *c = part->claim;
         if (!part->is_proven && strcmp(c->token, first->token) != 0)
             continue;
@@ -216,7 +216,7 @@ bool registry_admit_claim(const struct registry *r, const struct instance_spec *
         return true;
 
     for (enum claim_key key = 0; key < N_CLAIM_KEYS; key++) {
-        FOR_EACH_RIVAL (part, r, key, c.parts[key].text) {
+        FOR_EACH_CLAIM (part, r, key, c.parts[key].text) {
             if (compare_hosts(part->claim, &c) == 0) {
                 *rank = part->claim->rank;
                 return true;
@@ -228,14 +228,14 @@ bool registry_admit_claim(const struct registry *r, const struct instance_spec *
     }
 
     bool is_trusted = c.parts[CLAIM_ADDRESS].is_proven || !keeper_host_is_remote(c.source);
-    return n_ahead < RIVALS_MAX && (is_trusted || !is_address_used);
+    return n_ahead < AHEAD_MAX && (is_trusted || !is_address_used);
 }
 
 /* ── records ── */
 
 static void review(struct registry *r, enum claim_key key, const char *text)
 {
-    FOR_EACH_RIVAL (part, r, key, text)
+    FOR_EACH_CLAIM (part, r, key, text)
         list_move(&r->hosts.changed_claims, &part->claim->changed);
 }
 
@@ -251,12 +251,12 @@ void host_claims_review_token(struct registry *r, const char *token)
         list_move(&r->hosts.changed_claims, &c->changed);
 }
 
-/* Simultaneous registrations evade RIVALS_MAX, and so does one host with many source addresses. */
+/* Simultaneous registrations evade AHEAD_MAX, and so does one host with many source addresses. */
 static bool is_flooded_by_token(const struct registry *r, const struct host_claim *c)
 {
     unsigned n_own = 0;
     for (enum claim_key key = 0; key < N_CLAIM_KEYS; key++)
-        FOR_EACH_RIVAL (part, r, key, c->parts[key].text)
+        FOR_EACH_CLAIM (part, r, key, c->parts[key].text)
             if (strcmp(part->claim->token, c->token) == 0)
                 n_own++;
     return n_own >= FLOOD_MAX;
@@ -267,7 +267,7 @@ static struct host_claim *claim_get(struct registry *r, const struct host_claim 
 {
     char invited[AUTHOR_SIZE];
     const char *name = stated->parts[CLAIM_NAME].text;
-    FOR_EACH_RIVAL (part, r, CLAIM_NAME, name) {
+    FOR_EACH_CLAIM (part, r, CLAIM_NAME, name) {
         struct host_claim *c = part->claim;
         if (compare_hosts(c, stated) == 0 && c->rank == stated->rank && strcmp(c->source, stated->source) == 0)
             return c;

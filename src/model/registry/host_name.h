@@ -37,8 +37,8 @@ const char *registry_host_name(const struct registry *r, const struct instance_s
 const char *registry_name_holder(const struct registry *r, const char *name, const char *address, const char *source);
 /* Returns whether a token other than that of `d`, which may be NULL, was invited under the name. */
 bool registry_name_is_reserved(const struct registry *r, const char *name, const struct instance_spec *d);
-/* Returns whether the claim of a new registration may be stored, and sets its rank, which puts it behind its rivals.
- * `is_address_used` says that another host has registered an instance at its HOST_ADDRESS. */
+/* Returns whether the claim of a new registration may be stored, and sets its rank, which puts it behind competing
+ * claims. `is_address_used` says that another host has registered an instance at its HOST_ADDRESS. */
 bool registry_admit_claim(const struct registry *r, const struct instance_spec *d, bool is_address_used,
                           uint32_t *rank);
 

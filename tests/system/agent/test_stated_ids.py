@@ -148,21 +148,21 @@ def test_shared_name_omits_only_the_silent(server):
     assert targets(s) == ["a", "b", "c"]
 
 
-@pytest.mark.parametrize("rival, in_name, target", [
+@pytest.mark.parametrize("options, in_name, target", [
     (["ID", "m1"], [B], "m1"),
     (["ID", "m1", "STATED_ID", "other"], [B], "other"),
     (["ID", "x", "TAG", "M1"], [B], "x"),
     (["ID", "x", "TAG", "m1", "CHECK", "ttl 1h"], [], "x"),
     (["ID", "x", "CHECK", "ttl 1h tag=m1"], [], "x"),
 ])
-def test_exact_ids_tags_and_the_tags_of_checks_keep_their_names(server, rival, in_name, target):
+def test_exact_ids_tags_and_the_tags_of_checks_keep_their_names(server, options, in_name, target):
     s = server()
-    s.call("REGISTER", "db", B, 80, *rival)
+    s.call("REGISTER", "db", B, 80, *options)
     state(s, "a", A)
     assert (addresses(s), targets(s)) == (in_name, ["a", target])
-    s.call("DEREGISTER", "db", rival[1])
+    s.call("DEREGISTER", "db", options[1])
     assert (addresses(s), targets(s)) == ([A], ["m1"])
-    s.call("REGISTER", "db", B, 80, *rival)
+    s.call("REGISTER", "db", B, 80, *options)
     assert (addresses(s), targets(s)) == (in_name, ["a", target])
 
 

@@ -370,14 +370,14 @@ static enum id_rank rank_of(const struct id_search *s, const struct instance *i)
     return server->has_agent_per_host ? rank_by_host(s, i) : rank_by_server(s, i);
 }
 
-/* Returns true if `i` wins over `rival`, an instance of another service with the same ID. The client's own instance
+/* Returns true if `i` wins over `other`, an instance of another service with the same ID. The client's own instance
  * wins, and otherwise the older one, so that one token cannot capture the ID of another. */
-static bool takes_precedence(const struct access_client *c, const struct instance *i, const struct instance *rival)
+static bool takes_precedence(const struct access_client *c, const struct instance *i, const struct instance *other)
 {
     bool is_author = access_is_author(c, i->spec);
-    if (is_author != access_is_author(c, rival->spec))
+    if (is_author != access_is_author(c, other->spec))
         return is_author;
-    return i->order < rival->order;
+    return i->order < other->order;
 }
 
 /* Records `i` as the best candidate of its rank, unless it does not match the search. Among equals, the first one
@@ -407,13 +407,13 @@ static void consider_candidate(struct id_search *s, struct instance *i)
         rank = may_read ? RANK_READ_ONLY : RANK_FORBIDDEN;
     }
 
-    const struct instance *rival = s->best[rank];
-    if (rival == NULL) {
+    const struct instance *other = s->best[rank];
+    if (other == NULL) {
         s->best[rank] = i;
-    } else if (rival->service != i->service) {
-        if (call->server->tokens != NULL && takes_precedence(&call->access, i, rival))
+    } else if (other->service != i->service) {
+        if (call->server->tokens != NULL && takes_precedence(&call->access, i, other))
             s->best[rank] = i;
-    } else if (rival != i) {
+    } else if (other != i) {
         /* A ServiceID is unique only per agent, and these ranks can span several. */
         s->is_ambiguous[rank] = rank == RANK_OWN_OTHER_NODE || rank == RANK_AT_CALLER || rank == RANK_NO_NODE;
     }
@@ -432,13 +432,13 @@ static void consider_all(struct id_search *s, uint8_t kind, const char *text)
         consider_candidate(s, implicit);
 }
 
-/* Returns true if `i` is the client's own, and `rival` is another token's instance of another service. That token can
+/* Returns true if `i` is the client's own, and `other` is another token's instance of another service. That token can
  * claim any host, and so any rank. */
-static bool is_captured_by(const struct http_call *call, const struct instance *i, const struct instance *rival)
+static bool is_captured_by(const struct http_call *call, const struct instance *i, const struct instance *other)
 {
-    if (call->server->tokens == NULL || i->service == rival->service)
+    if (call->server->tokens == NULL || i->service == other->service)
         return false;
-    return access_is_author(&call->access, i->spec) && !access_is_author(&call->access, rival->spec);
+    return access_is_author(&call->access, i->spec) && !access_is_author(&call->access, other->spec);
 }
 
 /* Returns true if the request may apply to `i` although another host has registered it. A host that has lost its own

@@ -36,14 +36,14 @@ void lease_renew(struct registry *r, struct entry *e, uint64_t now_ms, struct ef
 
 /* ── after a pause or a backlog of this node ── */
 
-/* Gives each TTL check at least half of its duration. A delegated one expires only if its tag is contested. A backlog
- * extends no tag, because a successor may have gained it meanwhile. */
+/* Gives each TTL check at least half of its duration. A delegated one expires only if it must confirm its tag. A
+ * backlog extends no tag, because a successor may have gained it meanwhile. */
 static void extend_ttl_checks(struct registry *r, struct entry *e)
 {
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++) {
         struct check_state *c = &e->pub.checks->states[i];
         const struct check_spec *spec = &e->pub.checks->specs[i];
-        uint64_t remainder_ms = spec->is_delegated ? CHECK_CONTEST_MS : remainder_after_pause_ms(spec->interval_ms);
+        uint64_t remainder_ms = spec->is_delegated ? CHECK_TAG_CONFIRM_MS : remainder_after_pause_ms(spec->interval_ms);
         uint64_t earliest_ms = spec->has_tag ? r->resumed_ms + remainder_ms : grace_end_ms(&e->pub, remainder_ms, 100);
         if (c->expiry_ms < earliest_ms)
             c->expiry_ms = earliest_ms;

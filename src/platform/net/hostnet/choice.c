@@ -1,4 +1,4 @@
-/* Each step of the rule offers addresses with a cost to a contest, in which the lowest cost wins. */
+/* Chooses the host's default address. Each step of the rule gives addresses a cost, and the lowest cost wins. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "platform/net/hostnet/choice.h"
@@ -19,11 +19,11 @@ enum {
 #define COST_IPV6       (UINT64_C(1) << 32)
 #define COST_NO_CARRIER (UINT64_C(1) << 33)
 
-struct address_contest {
+struct address_candidates {
     const struct hostnet *h;
     const struct hostnet_ip *previous;
-    const struct hostnet_address *best, *rival; /* NULL if there is none */
-    uint64_t cost;                              /* of both */
+    const struct hostnet_address *best, *alternative; /* NULL if there is none */
+    uint64_t cost;                                    /* of both */
 };
 
 static bool is_usable(const struct hostnet_address *a)
@@ -31,11 +31,11 @@ static bool is_usable(const struct hostnet_address *a)
     return a != NULL && !a->is_tentative && hostnet_ip_is_routable(&a->ip);
 }
 
-/* ── contests ── */
+/* ── comparing candidates ── */
 
 /* Decides between two addresses of equal cost. Without a previous choice, an interface with a router is more likely to
  * be the uplink: a VPN that replaces the default route leaves a route to its own server there. */
-static bool wins_tie(const struct address_contest *c, const struct hostnet_address *a)
+static bool wins_tie(const struct address_candidates *c, const struct hostnet_address *a)
 {
     if (hostnet_ip_equal(&c->best->ip, c->previous))
         return false;
@@ -44,21 +44,21 @@ static bool wins_tie(const struct address_contest *c, const struct hostnet_addre
     return hostnet_find_link(c->h, a->link)->has_gateway && !hostnet_find_link(c->h, c->best->link)->has_gateway;
 }
 
-static void offer(struct address_contest *c, const struct hostnet_address *a, uint64_t cost)
+static void offer(struct address_candidates *c, const struct hostnet_address *a, uint64_t cost)
 {
     if (c->best == NULL || cost < c->cost) {
         c->best = a;
-        c->rival = NULL;
+        c->alternative = NULL;
         c->cost = cost;
         return;
     }
     if (cost > c->cost || hostnet_ip_equal(&a->ip, &c->best->ip))
         return;
     if (wins_tie(c, a)) {
-        c->rival = c->best;
+        c->alternative = c->best;
         c->best = a;
     } else {
-        c->rival = a;
+        c->alternative = a;
     }
 }
 
@@ -82,9 +82,9 @@ static unsigned flaws_of(const struct hostnet_address *a, const struct hostnet_i
 }
 
 /* Returns the best usable address on the route's interface, or NULL. */
-static const struct hostnet_address *address_of_link(const struct address_contest *c, const struct hostnet_route *r)
+static const struct hostnet_address *address_of_link(const struct address_candidates *c, const struct hostnet_route *r)
 {
-    struct address_contest on_link = {.h = c->h, .previous = c->previous};
+    struct address_candidates on_link = {.h = c->h, .previous = c->previous};
     for (size_t i = 0; i < c->h->n_addresses; i++) {
         const struct hostnet_address *a = &c->h->addresses[i];
         if (a->link == r->link && is_usable(a))
@@ -107,7 +107,7 @@ static const struct hostnet_address *lasting_source(const struct hostnet *h, con
 
 /* Returns the address that a default route stands for, or NULL. An IPv6 route yields its interface's IPv4 address if
  * there is one, so that the result stays the same when a VPN replaces only the IPv4 route. */
-static const struct hostnet_address *address_of_route(const struct address_contest *c, const struct hostnet_route *r)
+static const struct hostnet_address *address_of_route(const struct address_candidates *c, const struct hostnet_route *r)
 {
     const struct hostnet_address *source = lasting_source(c->h, r);
     const struct hostnet_address *on_link = address_of_link(c, r);
@@ -140,7 +140,7 @@ static bool is_peer_captured(const struct hostnet *h, const struct hostnet_addre
     return !hostnet_ip_shares_prefix(&source->ip, &h->peer, source->prefix_len);
 }
 
-static void offer_peer_source(struct address_contest *c)
+static void offer_peer_source(struct address_candidates *c)
 {
     const struct hostnet_address *source = lasting_source(c->h, &c->h->to_peer);
     if (source == NULL)
@@ -149,7 +149,7 @@ static void offer_peer_source(struct address_contest *c)
         offer(c, source, 0);
 }
 
-static void offer_route(struct address_contest *c, const struct hostnet_route *r, uint32_t metric)
+static void offer_route(struct address_candidates *c, const struct hostnet_route *r, uint32_t metric)
 {
     const struct hostnet_link *link = hostnet_find_link(c->h, r->link);
     const struct hostnet_address *a = address_of_route(c, r);
@@ -159,7 +159,7 @@ static void offer_route(struct address_contest *c, const struct hostnet_route *r
 
 /* The kernel's own selection comes last. It matters if the default route is in another table than the main one, or if
  * the routes cannot be listed. */
-static void offer_default_routes(struct address_contest *c)
+static void offer_default_routes(struct address_candidates *c)
 {
     for (size_t i = 0; i < c->h->n_defaults; i++)
         offer_route(c, &c->h->defaults[i], c->h->defaults[i].metric);
@@ -168,7 +168,7 @@ static void offer_default_routes(struct address_contest *c)
 }
 
 /* Offers the best address of each interface with this role. Returns false if there is no such interface at all. */
-static bool offer_links(struct address_contest *c, enum hostnet_role role)
+static bool offer_links(struct address_candidates *c, enum hostnet_role role)
 {
     bool has_role = false;
     for (size_t i = 0; i < c->h->n_links; i++) {
@@ -184,7 +184,7 @@ static bool offer_links(struct address_contest *c, enum hostnet_role role)
 }
 
 /* Runs the steps until one has a winner, and returns that step. */
-static enum hostnet_basis run_steps(struct address_contest *c)
+static enum hostnet_basis run_steps(struct address_candidates *c)
 {
     offer_peer_source(c);
     if (c->best != NULL)
@@ -208,16 +208,16 @@ static enum hostnet_basis run_steps(struct address_contest *c)
 }
 
 /* Returns the address of a bridge that may or may not lead to other hosts, or NULL. */
-static const struct hostnet_address *doubtful_address(const struct address_contest *c)
+static const struct hostnet_address *doubtful_address(const struct address_candidates *c)
 {
-    struct address_contest bridges = {.h = c->h, .previous = c->previous};
+    struct address_candidates bridges = {.h = c->h, .previous = c->previous};
     offer_links(&bridges, HOSTNET_BRIDGE);
     return bridges.best;
 }
 
 struct hostnet_choice hostnet_choose(const struct hostnet *h, const struct hostnet_ip *previous)
 {
-    struct address_contest c = {.h = h, .previous = previous};
+    struct address_candidates c = {.h = h, .previous = previous};
     struct hostnet_choice choice = {.basis = run_steps(&c), .ip = {4, {127, 0, 0, 1}}};
     if (c.best != NULL) {
         choice.ip = c.best->ip;
@@ -226,9 +226,9 @@ struct hostnet_choice hostnet_choose(const struct hostnet *h, const struct hostn
     if (choice.basis == HOSTNET_BY_MEMORY)
         choice.ip = *previous;
     if (choice.basis == HOSTNET_BY_NOTHING)
-        c.rival = doubtful_address(&c);
-    if (c.rival != NULL)
-        choice.rival = c.rival->ip;
+        c.alternative = doubtful_address(&c);
+    if (c.alternative != NULL)
+        choice.alternative = c.alternative->ip;
     return choice;
 }
 
@@ -246,7 +246,7 @@ static bool leads_to_other_hosts(const struct hostnet *h, const struct hostnet_l
 static const struct hostnet_address *address_beside(const struct hostnet *h, const struct hostnet_ip *listener,
                                                     const struct hostnet_ip *preferred)
 {
-    const struct address_contest c = {.h = h, .previous = preferred};
+    const struct address_candidates c = {.h = h, .previous = preferred};
     for (const struct hostnet_address *a = h->addresses; a < h->addresses + h->n_addresses; a++) {
         if (!is_usable(a) || !hostnet_ip_shares_prefix(&a->ip, listener, a->prefix_len))
             continue;
@@ -264,7 +264,7 @@ static const struct hostnet_address *address_beside(const struct hostnet *h, con
 bool hostnet_follow_listeners(const struct hostnet *h, struct hostnet_listeners listeners,
                               const struct hostnet_ip *previous, struct hostnet_choice *choice)
 {
-    struct address_contest c = {.h = h, .previous = previous};
+    struct address_candidates c = {.h = h, .previous = previous};
     bool is_previous_away = false;
     for (const struct config_listen *at = listeners.at; at < listeners.at + listeners.n; at++) {
         if (config_listen_is_local(at))
@@ -286,7 +286,7 @@ bool hostnet_follow_listeners(const struct hostnet *h, struct hostnet_listeners 
         return is_previous_away;
     }
     *choice = (struct hostnet_choice){.basis = HOSTNET_BY_LISTENER, .ip = c.best->ip, .link = c.best->link};
-    if (c.rival != NULL)
-        choice->rival = c.rival->ip;
+    if (c.alternative != NULL)
+        choice->alternative = c.alternative->ip;
     return true;
 }

@@ -19,8 +19,8 @@ enum hostnet_basis {
 struct hostnet_choice {
     enum hostnet_basis basis;
     struct hostnet_ip ip;
-    unsigned link;           /* index of the interface that has the address; 0 if none was chosen */
-    struct hostnet_ip rival; /* If present, the choice is ambiguous: this address is just as good. */
+    unsigned link;                 /* index of the interface that has the address; 0 if none was chosen */
+    struct hostnet_ip alternative; /* If present, the choice is ambiguous: this address is just as good. */
 };
 
 /* The addresses on which the server offers one protocol. */

@@ -22,7 +22,7 @@ static void explain(struct default_address *a, const struct hostnet *h, const st
     const char *basis = basis_texts[choice->basis];
     const struct hostnet_link *link = hostnet_find_link(h, choice->link);
     char where[IF_NAMESIZE + sizeof(" ()")] = "";
-    char rival[ADDRESS_TEXT_MAX];
+    char alternative[ADDRESS_TEXT_MAX];
     if (link != NULL)
         snprintf(where, sizeof(where), " (%s)", link->name);
     if (!a->is_ambiguous) {
@@ -30,7 +30,7 @@ static void explain(struct default_address *a, const struct hostnet *h, const st
         return;
     }
     snprintf(a->reason, sizeof(a->reason), "%s%s, but ambiguous: %.45s is as likely; set [registry] services_address",
-             basis, where, hostnet_ip_text(&choice->rival, rival));
+             basis, where, hostnet_ip_text(&choice->alternative, alternative));
 }
 
 /* Returns true if a move would publish a public address in place of a private one, or needlessly end the A records. */
@@ -77,7 +77,7 @@ static void choose(struct default_address *a, const struct hostnet *h, const str
     if (choice.basis != HOSTNET_BY_NOTHING)
         a->last_chosen = choice.ip;
     hostnet_ip_text(&choice.ip, a->text);
-    a->is_ambiguous = choice.rival.len != 0;
+    a->is_ambiguous = choice.alternative.len != 0;
     explain(a, h, &choice);
 }
 

@@ -218,11 +218,12 @@ def test_a_standalone_server_is_one_agent_and_warns(server):
     register(call, 1, Check={"TTL": "1h"})
     assert call(1, "PUT", "agent/check/fail/service:web-80")[0] == 200
     register(call, 2)  # A new container replaces one that has failed.
-    assert ports(s) == [80] and "consul_id_conflict" not in s.log() and "contend" not in s.doctor()
+    assert ports(s) == [80] and "consul_id_conflict" not in s.log() and "same ID" not in s.doctor()
 
     assert call(2, "PUT", "agent/check/pass/service:web-80")[0] == 200
     register(call, 1)
     assert passing(call, "web") == [1] and "agent_per_host = yes" in s.doctor()
+    assert "same ID" in s.doctor()
     s.wait_log(f"event=consul_id_conflict service=web id=web-80 registered_by={ADDRESSES[2]} client={ADDRESSES[1]}")
     register(call, 2, ID="task")
     assert call(1, "PUT", "agent/service/deregister/task")[0] == 200
@@ -231,7 +232,7 @@ def test_a_standalone_server_is_one_agent_and_warns(server):
     s.write("rollcalld.conf", "[http]\nagent_per_host = yes\n")
     reload(s)
     register(call, 2)
-    assert sorted(passing(call, "web")) == [1, 2] and "contend" not in s.doctor()
+    assert sorted(passing(call, "web")) == [1, 2] and "same ID" not in s.doctor()
 
 
 def test_the_node_of_an_agents_instance_is_its_host(server, start_agent, tmp_path):

@@ -108,7 +108,7 @@ def srv_addresses(s):
     return sorted(a for record in s.query_records(s.name("node"), "SRV") for a in s.query_records(record.split()[3]))
 
 
-RIVALS = [("10.6.6.6", "ID", "App1"), ("10.6.6.6", "ID", "x", "TAG", "app1"),
+CLAIMS = [("10.6.6.6", "ID", "App1"), ("10.6.6.6", "ID", "x", "TAG", "app1"),
           ("10.6.6.6", "ID", "x", "STATED_ID", "app1"), ("10.6.6.6", "ID", "app1", "STATED_ID", "app1"),
           ("10.0.0.1,fd00::666", "ID", "app1")]
 
@@ -123,9 +123,9 @@ def assert_invited_host_keeps_its_name(nodes, admin, address, *options):
             assert len(node.query_records(node.name("all", "node"))) == 2
             assert node.query_records(node.name("other", "node")) == ["10.0.0.8"]
 
-    rival = s.redis(password=admin.create(s, "monitoring", "write=node"))
-    rival.execute_command("REGISTER", "node", "10.0.0.8", 9100, "ID", "other")
-    rival.execute_command("REGISTER", "node", address, 9100, *options)
+    monitoring = s.redis(password=admin.create(s, "monitoring", "write=node"))
+    monitoring.execute_command("REGISTER", "node", "10.0.0.8", 9100, "ID", "other")
+    monitoring.execute_command("REGISTER", "node", address, 9100, *options)
     invited = admin.create(s, "host-app1", "write=web")
     wait_name([])
     claim(s, "web", "10.0.0.1", invited)
@@ -138,16 +138,16 @@ def assert_invited_host_keeps_its_name(nodes, admin, address, *options):
 
 
 @pytest.mark.invariant
-@pytest.mark.parametrize("rival", RIVALS, ids=" ".join)
-def test_service_called_node_cannot_take_an_invited_name(server, tmp_path, rival):
+@pytest.mark.parametrize("claim", CLAIMS, ids=" ".join)
+def test_service_called_node_cannot_take_an_invited_name(server, tmp_path, claim):
     s = server()
-    assert_invited_host_keeps_its_name([s], Admin(s, tmp_path), *rival)
+    assert_invited_host_keeps_its_name([s], Admin(s, tmp_path), *claim)
 
 
 @pytest.mark.invariant
 def test_service_called_node_cannot_take_an_invited_name_in_a_cluster(cluster, tmp_path):
     c = cluster(nodes=3)
-    assert_invited_host_keeps_its_name(c.nodes, Admin(c[0], tmp_path), *RIVALS[0])
+    assert_invited_host_keeps_its_name(c.nodes, Admin(c[0], tmp_path), *CLAIMS[0])
 
 
 @pytest.mark.invariant
@@ -166,19 +166,19 @@ def test_invited_name_stays_free_after_a_reload_and_a_restart(server, tmp_path):
     assert s.dns.rcode(NAME) == "NXDOMAIN"
 
 
-@pytest.mark.parametrize("rival", RIVALS[:2], ids=" ".join)
+@pytest.mark.parametrize("claim", CLAIMS[:2], ids=" ".join)
 @pytest.mark.parametrize("is_present", [True, False])
-def test_exports_leave_the_name_to_the_invited_host(server, tmp_path, rival, is_present):
+def test_exports_leave_the_name_to_the_invited_host(server, tmp_path, claim, is_present):
     s = server()
     admin = Admin(s, tmp_path)
     invited = admin.create(s, "host-app1", "write=web")
     if is_present:
         claim(s, "web", "10.0.0.1", invited)
-    s.redis(password=admin.create(s, "monitoring", "write=node")).execute_command("REGISTER", "node", rival[0], 9100,
-                                                                                  *rival[1:])
+    s.redis(password=admin.create(s, "monitoring", "write=node")).execute_command("REGISTER", "node", claim[0], 9100,
+                                                                                  *claim[1:])
     zone = dns.zone.from_text(admin.cli(s, "export", "-f", "zone").stdout, origin=s.domain, relativize=False)
     [srv] = zone.get_rdataset(f"node.{s.domain}.", "SRV")
-    assert [a.address for a in zone.get_rdataset(srv.target, "A")] == [rival[0]]
+    assert [a.address for a in zone.get_rdataset(srv.target, "A")] == [claim[0]]
     assert [a.address for a in zone.get_rdataset(NAME, "A") or []] == s.query_records(NAME)
 
 

@@ -704,19 +704,19 @@ static bool is_primary(const char *id)
     return spec_has_check_tag(registry_find(f.registry, "web", id)->spec, "primary");
 }
 
-static void report_rival(enum check_status status)
+static void report_gainer(enum check_status status)
 {
     feed(&(struct event){
-        .type = EVENT_REPORT, .request = 1, .service = "web", .id = "rival", .u.report.status = status});
+        .type = EVENT_REPORT, .request = 1, .service = "web", .id = "gainer", .u.report.status = status});
 }
 
-/* Registers a holder of the tag, and a rival that can claim it with a report. */
+/* Registers a holder of the tag, and another instance that can claim it with a report. */
 static void start_with_primary(const char *check)
 {
     start(10);
     put("old", check);
     finish(must_start(), CHECK_PASSING);
-    put("rival", "ttl 1h tag=primary");
+    put("gainer", "ttl 1h tag=primary");
     assert_true(is_primary("old"));
     f.now_ms += 100;
 }
@@ -731,7 +731,7 @@ static void new_holder_hastens_only_the_holders_of_its_tag(void **state)
     put("other", "tcp:// tag=replica interval=1h");
     wait_due(50, &probe);
     finish(probe, CHECK_PASSING);
-    report_rival(CHECK_PASSING);
+    report_gainer(CHECK_PASSING);
     for (int n_failures = 0; n_failures < 3; n_failures++) {
         assert_true(is_primary("old"));
         wait_due(150, &probe);
@@ -746,7 +746,7 @@ static void holder_that_passes_keeps_its_tag_and_its_timing(void **state)
 {
     uint64_t probe;
     start_with_primary("tcp:// tag=primary interval=10s");
-    report_rival(CHECK_PASSING);
+    report_gainer(CHECK_PASSING);
     wait_due(50, &probe);
     finish(probe, CHECK_PASSING);
     assert_true(wait_due(11100, &probe) >= 9000);
@@ -761,18 +761,18 @@ static void probe_from_before_the_claim_is_repeated(void **state)
     start_with_primary("tcp:// tag=primary interval=10s");
     wait_due(11100, &probe);
     f.now_ms += 10;
-    report_rival(CHECK_PASSING);
+    report_gainer(CHECK_PASSING);
     finish(probe, CHECK_PASSING);
     wait_due(50, &probe);
 }
 
-static void flapping_rival_causes_few_probes(void **state)
+static void flapping_tag_holder_causes_few_probes(void **state)
 {
     unsigned n_probes = 0;
     start_with_primary("tcp:// tag=primary interval=1h");
     for (uint64_t end_ms = f.now_ms + 10000; f.now_ms < end_ms;) {
-        report_rival(CHECK_PASSING);
-        report_rival(CHECK_CRITICAL);
+        report_gainer(CHECK_PASSING);
+        report_gainer(CHECK_CRITICAL);
         f.now_ms += 50;
         for (const struct probe_job *job = due(); job != NULL; job = due(), n_probes++)
             finish(job->probe, CHECK_PASSING);
@@ -1031,7 +1031,7 @@ int main(void)
         TEST(new_holder_hastens_only_the_holders_of_its_tag),
         TEST(holder_that_passes_keeps_its_tag_and_its_timing),
         TEST(probe_from_before_the_claim_is_repeated),
-        TEST(flapping_rival_causes_few_probes),
+        TEST(flapping_tag_holder_causes_few_probes),
         TEST(last_instance_loses_its_tag_quickly),
         TEST(replaced_checks_use_no_turns),
         TEST(first_probe_does_not_wait_for_other_tokens_or_services),

@@ -404,14 +404,14 @@ static void run_namesakes_from(const char *source)
     run(3 * MINUTE_S);
 }
 
-static void a_second_agent_on_another_address_of_the_host_is_no_rival(void **state)
+static void a_second_agent_on_another_address_of_the_host_is_no_conflict(void **state)
 {
     run_namesakes_from("10.1.0.1");
     assert_no_message();
     assert_null(w.agents[1].name_holder);
 }
 
-static void machines_behind_one_nat_address_are_rivals(void **state)
+static void machines_behind_one_nat_address_conflict(void **state)
 {
     run_namesakes_from("192.0.2.1");
     assert_one_message("degraded hostname debian");
@@ -452,8 +452,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(an_agent_that_goes_back_to_2_0_raises_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(a_shared_name_alerts_unless_one_machine_replaces_the_other, setup, teardown),
         cmocka_unit_test_setup_teardown(a_node_without_saved_alerts_lists_a_shared_name_at_once, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_second_agent_on_another_address_of_the_host_is_no_rival, setup, teardown),
-        cmocka_unit_test_setup_teardown(machines_behind_one_nat_address_are_rivals, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_second_agent_on_another_address_of_the_host_is_no_conflict, setup, teardown),
+        cmocka_unit_test_setup_teardown(machines_behind_one_nat_address_conflict, setup, teardown),
         cmocka_unit_test_setup_teardown(one_token_cannot_take_all_room, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -163,7 +163,7 @@ static void test_silent_consul_ttl_is_critical_since_registration(void **state)
     }
 }
 
-static void test_inconclusive_result_keeps_only_an_uncontested_tag(void **state)
+static void test_inconclusive_result_loses_a_tag_that_must_be_confirmed(void **state)
 {
     const struct check_spec spec = {.type = CHECK_TTL, .has_tag = true};
     const struct check_result passing = {.status = CHECK_PASSING, .is_immediate = true};
@@ -172,11 +172,11 @@ static void test_inconclusive_result_keeps_only_an_uncontested_tag(void **state)
     struct check_state c = {.status = CHECK_NONE};
     assert_true(check_step(&c, &spec, &unsure, 0));
     assert_false(check_grants_tag(&c));
-    c.is_contested = true;
-    assert_true(check_step(&c, &spec, &passing, 0)); /* A success ends the contest. */
+    c.must_confirm_tag = true;
+    assert_true(check_step(&c, &spec, &passing, 0)); /* A success confirms the tag. */
     assert_true(check_step(&c, &spec, &unsure, 0));
     assert_true(check_grants_tag(&c));
-    c.is_contested = true;
+    c.must_confirm_tag = true;
     assert_false(check_step(&c, &spec, &unsure, 0));
     assert_false(check_grants_tag(&c));
 }
@@ -233,7 +233,7 @@ int main(void)
         cmocka_unit_test(test_output_is_sanitized),
         cmocka_unit_test(test_output_is_truncated),
         cmocka_unit_test(test_silent_consul_ttl_is_critical_since_registration),
-        cmocka_unit_test(test_inconclusive_result_keeps_only_an_uncontested_tag),
+        cmocka_unit_test(test_inconclusive_result_loses_a_tag_that_must_be_confirmed),
         cmocka_unit_test(test_only_the_first_lost_handshakes_are_discounted),
         cmocka_unit_test(test_report_has_only_the_options_that_are_set),
     };

@@ -477,16 +477,16 @@ static void holder_that_times_out_loses_its_tag_to_a_new_one_at_once(void **stat
     assert_output("show", "tag=primary: critical since 2.000");
 }
 
-static void new_holder_contests_only_the_passing_checks_of_its_tag(void **state)
+static void only_passing_checks_of_a_gained_tag_must_confirm_it(void **state)
 {
     run("register " WEB_A " check=\"http://:80/ tag=primary\"");
     run("register web b 10.0.0.2 80 check=\"http://:80/ tag=primary\"");
     run("register web c 10.0.0.3 80 check=\"http://:80/ tag=primary\"");
     run("probe web a 0 passing");
     run("probe web c 0 passing");
-    assert_true(instance("a")->checks->states[0].is_contested);
-    assert_false(instance("b")->checks->states[0].is_contested);
-    assert_false(instance("c")->checks->states[0].is_contested);
+    assert_true(instance("a")->checks->states[0].must_confirm_tag);
+    assert_false(instance("b")->checks->states[0].must_confirm_tag);
+    assert_false(instance("c")->checks->states[0].must_confirm_tag);
 }
 
 static void lend_primary(void *arg, const struct instance *i, const struct instance_spec *spec,
@@ -664,7 +664,7 @@ int main(void)
         TEST(repeated_block_corrects_its_end),
         TEST(new_holder_of_a_tag_shortens_the_claims_of_agents_to_that_tag),
         TEST(holder_that_times_out_loses_its_tag_to_a_new_one_at_once),
-        TEST(new_holder_contests_only_the_passing_checks_of_its_tag),
+        TEST(only_passing_checks_of_a_gained_tag_must_confirm_it),
         TEST(lent_tags_follow_the_lender),
         TEST(rate_limit_says_nothing_about_a_tag),
         TEST(only_a_new_output_counts_as_a_change_of_a_check),

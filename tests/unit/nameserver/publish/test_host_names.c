@@ -231,15 +231,15 @@ static void only_its_own_host_has_the_name_and_address_of_a_server(void **state)
 
 static void service_called_node_keeps_its_names(void **state)
 {
-    const struct test_instance rivals[] = {{.id = "App", .address = "10.0.0.9"},
+    const struct test_instance others[] = {{.id = "App", .address = "10.0.0.9"},
                                            {.id = "x", .address = "10.0.0.9", .tags = {"app"}}};
     dns_fixture_add(&f, "node", &(struct test_instance){.id = "exporter", .address = "10.0.0.8"});
     ADD("a", "app", "10.0.0.1");
-    for (size_t k = 0; k < ARRAY_LEN(rivals); k++) {
-        dns_fixture_add(&f, "node", &rivals[k]);
+    for (size_t k = 0; k < ARRAY_LEN(others); k++) {
+        dns_fixture_add(&f, "node", &others[k]);
         assert_string_equal(answers("app.node.test", DNS_A), "10.0.0.9");
         assert_string_equal(reverse("10.0.0.1"), "");
-        dns_fixture_remove(&f, "node", rivals[k].id);
+        dns_fixture_remove(&f, "node", others[k].id);
         assert_named("app", "10.0.0.1");
         assert_string_equal(answers("node.test", DNS_A), "10.0.0.8");
     }

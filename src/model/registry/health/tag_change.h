@@ -1,6 +1,6 @@
-/* Applies a committed change of check tags, and contests the other holders of a gained tag. */
-#ifndef MODEL_REGISTRY_HEALTH_TAG_CONTEST_H
-#define MODEL_REGISTRY_HEALTH_TAG_CONTEST_H
+/* Applies a committed change of check tags, and makes the other holders of a gained tag confirm it. */
+#ifndef MODEL_REGISTRY_HEALTH_TAG_CHANGE_H
+#define MODEL_REGISTRY_HEALTH_TAG_CHANGE_H
 
 #include "model/registry/entry.h"
 

@@ -1,4 +1,4 @@
-#include "model/registry/health/tag_contest.h"
+#include "model/registry/health/tag_change.h"
 
 #include "base/minmax.h"
 #include "base/must.h"
@@ -11,16 +11,16 @@
 #define PROMOTION_OVERLAP_MS 300000
 
 /* Casts doubt on a passing check, whose tag another instance has gained. If its target has stopped responding, it fails
- * at once, because the running probe may take 10 s. An agent gets CHECK_CONTEST_MS to report the tag again. */
-static void contest_check(struct check_state *c, const struct check_spec *check, uint64_t now_ms)
+ * at once, because the running probe may take 10 s. An agent gets CHECK_TAG_CONFIRM_MS to report the tag again. */
+static void require_confirmation(struct check_state *c, const struct check_spec *check, uint64_t now_ms)
 {
-    c->is_contested = true;
+    c->must_confirm_tag = true;
     c->keeps_tag = false;
     if (c->kind == FAILURE_TIMEOUT) {
         c->status = CHECK_CRITICAL;
         c->since_ms = now_ms;
     } else if (check->is_delegated) {
-        c->expiry_ms = MIN(c->expiry_ms, now_ms + CHECK_CONTEST_MS);
+        c->expiry_ms = MIN(c->expiry_ms, now_ms + CHECK_TAG_CONFIRM_MS);
     }
 }
 
@@ -31,9 +31,9 @@ static bool is_promotion(const struct instance *gainer, const char *tag)
     return check >= 0 && stored_outcome(gainer->stored.evidence, (size_t)check) != CHECK_OUTCOME_NONE;
 }
 
-/* Contests the tag's other holders. Every node sees the gain, and handles the holders that it owns. The scheduler also
- * probes them early. */
-static void contest_tag(struct registry *r, const struct entry *gainer, const char *tag, uint64_t now_ms)
+/* Makes the tag's other holders confirm it. Every node sees the gain, and handles the holders that it owns. The
+ * scheduler also probes them early. */
+static void recheck_other_holders(struct registry *r, const struct entry *gainer, const char *tag, uint64_t now_ms)
 {
     char text[CHECK_SPEC_TEXT_MAX];
     uint64_t overlap_until_ms = now_ms + (is_promotion(&gainer->pub, tag) ? PROMOTION_OVERLAP_MS : OVERLAP_MS);
@@ -48,7 +48,7 @@ static void contest_tag(struct registry *r, const struct entry *gainer, const ch
             bool grants_tag = check->has_tag && check_grants_tag(c);
             if (!grants_tag || !label_equal(check_tag(check, text), tag))
                 continue;
-            contest_check(c, check, now_ms);
+            require_confirmation(c, check, now_ms);
             entry_arm(r, entry_of(i), now_ms);
         }
     }
@@ -59,7 +59,7 @@ void check_tags_install(struct registry *r, struct entry *e, struct instance_spe
     must(r->dead_spec == NULL);
     for (size_t k = spec_n_registered_tags(spec); k < spec->n_tags; k++)
         if (!spec_has_check_tag(e->pub.spec, spec->more->tags[k]))
-            contest_tag(r, e, spec->more->tags[k], now_ms);
+            recheck_other_holders(r, e, spec->more->tags[k], now_ms);
     if (spec->is_demoted)
         e->owes_tag_answer = false;
     else if (spec->n_check_tags < e->pub.spec->n_check_tags)
