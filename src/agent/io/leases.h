@@ -12,7 +12,7 @@
 struct leases {
     struct lease_client client;
     struct map by_key;
-    const char *state_path;              /* The caller may set it; see port_memory.h. */
+    const char *state_path;              /* The caller may set it; see port_check_define. */
     struct manifest *manifest;           /* owned; NULL at first */
     char surveyed[AGENT_SUFFIX_LEN + 1]; /* the suffix whose instances have been listed */
     uint64_t n_crashes_seen;             /* manifest_crashes.n_added of the previous manifest */

@@ -23,7 +23,7 @@ struct uplink_options {
     const struct client_options *client_options;
     const char *host_name;  /* borrowed; for the host's report, which is not sent if this is NULL */
     const char *address;    /* borrowed; the host's address, or NULL to find it */
-    const char *state_path; /* borrowed; see port_memory.h */
+    const char *state_path; /* borrowed; see port_check_define in control/health/io/port_check.h */
     /* Called after the first connection and whenever the facts change. Nothing is sent until the next uplink_submit. */
     void (*on_facts)(void *arg, const struct agent_facts *facts);
     void *arg;
