@@ -1,4 +1,4 @@
-/* The shared sections [server], [access], [registry] and [script NAME]. */
+/* Defines the configuration sections that several features read: [server], [access], [registry] and [script NAME]. */
 #include <string.h>
 
 #include "base/duration.h"

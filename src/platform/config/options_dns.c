@@ -1,4 +1,4 @@
-/* The shared sections that control DNS responses: [dns], [service NAME] and [region NAME]. */
+/* Defines the configuration sections that control DNS responses: [dns], [service NAME] and [region NAME]. */
 #include <string.h>
 
 #include "base/text/nearest.h"

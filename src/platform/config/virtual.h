@@ -1,4 +1,5 @@
-/* The option [service NAME] virtual; see docs/design/virtual.md. */
+/* Parses and checks the option [service NAME] virtual, which gives a service fixed addresses; see
+ * docs/design/virtual.md. */
 #ifndef PLATFORM_CONFIG_VIRTUAL_H
 #define PLATFORM_CONFIG_VIRTUAL_H
 

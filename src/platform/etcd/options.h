@@ -1,4 +1,5 @@
-/* The [etcd] section. It is compiled with --without-etcd too, so it uses nothing else in this directory. */
+/* The [etcd] section of the configuration. It is compiled with --without-etcd too, so it uses nothing else in this
+ * directory. */
 #ifndef PLATFORM_ETCD_OPTIONS_H
 #define PLATFORM_ETCD_OPTIONS_H
 

@@ -1,4 +1,6 @@
-/* While the spare descriptor is closed to reject a client, another thread may take its slot. Clients cannot be rejected
+/* Accepts connections, and uses a spare descriptor to reject clients when the process runs out of descriptors.
+ *
+ * While the spare descriptor is closed to reject a client, another thread may take its slot. Clients cannot be rejected
  * without a spare, so accepting is suspended until it can be reopened. */
 #include "config.h" /* _GNU_SOURCE */
 #include "platform/net/accept.h"

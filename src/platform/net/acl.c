@@ -1,4 +1,6 @@
-/* An ACL is a short list of networks that is searched linearly. It is checked for every datagram, so matching a network
+/* Matches client addresses against access control lists.
+ *
+ * An ACL is a short list of networks that is searched linearly. It is checked for every datagram, so matching a network
  * takes two masked comparisons and no function call. */
 #include "config.h" /* _GNU_SOURCE */
 

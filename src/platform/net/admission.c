@@ -1,4 +1,5 @@
-/* A tenant exists while it has connections. Its identity is a keyed 64-bit hash, which clients cannot make collide. */
+/* Tracks a server's connections by tenant (token, address or user), and chooses which to close at a limit. A tenant
+ * exists while it has connections. Its identity is a keyed 64-bit hash, which clients cannot make collide. */
 #include "platform/net/admission.h"
 
 #include <stdlib.h>

@@ -1,4 +1,6 @@
-/* curl_multi_add_handle requests a 0 ms timer, which starts the transfer. curl then registers the sockets to watch.
+/* Runs libcurl transfers on a libev event loop.
+ *
+ * curl_multi_add_handle requests a 0 ms timer, which starts the transfer. curl then registers the sockets to watch.
  * Each event is passed to curl_multi_socket_action, after which the finished transfers are removed and reported.
  *
  * curl must not be re-entered from its own callbacks, so they only start and stop watchers, and even a timeout of 0

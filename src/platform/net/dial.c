@@ -1,4 +1,6 @@
-/* A numeric address is used directly in a non-blocking connect. A host name is resolved with getaddrinfo, so that the
+/* Connects to a host and port without blocking the event loop.
+ *
+ * A numeric address is used directly in a non-blocking connect. A host name is resolved with getaddrinfo, so that the
  * result matches that of other programs (hosts file, search domains, NSS). getaddrinfo blocks, so each lookup runs in
  * its own thread, which signals completion by closing its end of a pipe.
  *

@@ -1,4 +1,5 @@
-/* The part of platform/net/dial.h that the client uses, which has no event loop. */
+/* Classifies and describes the errors of a connection attempt. It is separate from platform/net/dial.h because the
+ * client has no event loop. */
 #ifndef PLATFORM_NET_DIAL_ERROR_H
 #define PLATFORM_NET_DIAL_ERROR_H
 

@@ -1,5 +1,5 @@
-/* Listening sockets are opened once, before privileges are dropped, so that address errors appear at startup. The
- * message suggests a fix if the port is in use or privileged.
+/* Opens the server's listening sockets. This happens once, before privileges are dropped, so that address errors appear
+ * at startup. The message suggests a fix if the port is in use or privileged.
  *
  * An address that the host does not have is bound all the same (IP_FREEBIND). The kernel delivers to the socket
  * whenever the address exists, so the server needs no privileges and takes no action when it comes and goes.

@@ -1,4 +1,6 @@
-/* Other programs write these files at any time, so a reader must expect them to be missing or incomplete, and read them
+/* Reads the host's name servers from resolv.conf and from the files of its network software.
+ *
+ * Other programs write these files at any time, so a reader must expect them to be missing or incomplete, and read them
  * again after a change. */
 #include "config.h" /* _GNU_SOURCE */
 

@@ -1,4 +1,6 @@
-/* A Unix socket carries the peer's credentials. For TCP, the socket table of sock_diag(7) gives the user of the peer's
+/* Finds out which local user is at the other end of a connection.
+ *
+ * A Unix socket carries the peer's credentials. For TCP, the socket table of sock_diag(7) gives the user of the peer's
  * socket, but not the groups.
  *
  * Any local user can aim a health check at the server, and choose what it sends. The server's own connections must

@@ -1,4 +1,6 @@
-/* One SSL_CTX holds the trusted CAs and the own certificate, and each connection has its own SSL object. SSL_read
+/* Runs TLS on non-blocking sockets with OpenSSL.
+ *
+ * One SSL_CTX holds the trusted CAs and the own certificate, and each connection has its own SSL object. SSL_read
  * and SSL_write perform the handshake implicitly. An untrusted or mismatched certificate fails the connection with
  * OpenSSL's error message. Each new connection reloads the files if they have changed.
  *

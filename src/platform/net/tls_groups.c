@@ -1,4 +1,6 @@
-/* With P-384, a handshake costs the server several times as much as with X25519, and all agents may connect at once.
+/* Makes TLS prefer X25519 to the other classical key exchange groups.
+ *
+ * With P-384, a handshake costs the server several times as much as with X25519, and all agents may connect at once.
  *
  * OpenSSL can replace the list of groups, but has no function that returns it. The context therefore sends itself a
  * ClientHello in memory. That lists what remains after openssl.cnf, the security level and the providers, such as that

@@ -1,4 +1,4 @@
-/* The order of the key exchange groups (RFC 8446, 4.2.7). */
+/* Sets the order of preference of the TLS key exchange groups (RFC 8446, 4.2.7). */
 #ifndef PLATFORM_NET_TLS_GROUPS_H
 #define PLATFORM_NET_TLS_GROUPS_H
 

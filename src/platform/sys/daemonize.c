@@ -1,4 +1,5 @@
-/* The child gives the waiting parent its exit status by writing one byte to a pipe. */
+/* Moves the process to the background. The child gives the waiting parent its exit status by writing one byte to a
+ * pipe. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "platform/sys/daemonize.h"

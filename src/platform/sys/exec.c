@@ -1,4 +1,6 @@
-/* The parent watches the child's output pipe, of which it saves only the start, and a pidfd. When the program exits,
+/* Runs health check scripts and notification programs as child processes, and collects their results.
+ *
+ * The parent watches the child's output pipe, of which it saves only the start, and a pidfd. When the program exits,
  * the parent kills the rest of its process group, reaps it and reports the result. Unlike SIGCHLD, a pidfd refers to
  * one child and needs no signal handler. Standard input is a memfd, so the parent never waits for the child to read.
  *

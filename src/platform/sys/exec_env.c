@@ -1,4 +1,5 @@
-/* The environment is built before the fork, because the child of a threaded process must not allocate memory. */
+/* Builds the environment of a child process. This happens before the fork, because the child of a threaded process must
+ * not allocate memory. */
 #include "platform/sys/exec_env.h"
 
 #include <ctype.h>

@@ -1,4 +1,6 @@
-/* libev calls `check` watchers first after a poll and `prepare` watchers last before the next poll. Our check watcher
+/* Drives the iterations of the control thread's event loop, and keeps its clocks.
+ *
+ * libev calls `check` watchers first after a poll and `prepare` watchers last before the next poll. Our check watcher
  * reads the clocks. Our prepare watcher ends the iteration and sets the timer for the next deadline.
  *
  * The lease clock advances by at most LEASE_CLOCK_STEP_MS per iteration, so that a suspended process does not expire

@@ -1,4 +1,6 @@
-/* When root starts the server without its systemd unit, /run/rollcall does not exist. The server creates it for the
+/* Creates and removes the parent directory of the store file or of a Unix socket.
+ *
+ * When root starts the server without its systemd unit, /run/rollcall does not exist. The server creates it for the
  * user that it is about to switch to, and removes it at shutdown.
  *
  * If creation fails, opening the socket reports the reason. Removal can fail because only root may modify /run. The

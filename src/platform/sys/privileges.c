@@ -1,5 +1,5 @@
-/* The server drops its privileges once and permanently, after it has opened the sockets and before it reads from the
- * network. */
+/* Drops the server's privileges, and raises its limit of open files. Privileges are dropped once and permanently,
+ * after the server has opened the sockets and before it reads from the network. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "platform/sys/privileges.h"

@@ -1,4 +1,5 @@
-/* Each notification is one datagram to $NOTIFY_SOCKET, which is a path or, with a leading '@', an abstract name. */
+/* Reports the server's state to systemd. Each notification is one datagram to $NOTIFY_SOCKET, which is a path or, with
+ * a leading '@', an abstract name. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "platform/sys/sd_notify.h"

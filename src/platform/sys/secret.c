@@ -1,4 +1,5 @@
-/* Permissions are checked before a file is read, because a world-readable file cannot protect a secret. */
+/* Reads files that contain passwords, tokens and keys. Permissions are checked before a file is read, because a
+ * world-readable file cannot protect a secret. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "platform/sys/secret.h"

@@ -1,4 +1,6 @@
-/* The first event of a burst starts a timer, and the network is read once when it expires.
+/* Keeps the server's description of the host's network current by following the kernel's events.
+ *
+ * The first event of a burst starts a timer, and the network is read once when it expires.
  *
  * - If a read fails, the previous state stays in use and the read is repeated.
  * - If the kernel sends no events (gVisor), the network is read periodically.

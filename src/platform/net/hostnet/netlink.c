@@ -1,4 +1,6 @@
-/* Events only say that something has changed; the state always comes from a complete dump. A lost event therefore needs
+/* Reads the host's interfaces, addresses and routes through rtnetlink(7), and subscribes to their changes.
+ *
+ * Events only say that something has changed; the state always comes from a complete dump. A lost event therefore needs
  * no recovery of its own, and neither do the IPv4 routes that the kernel removes without an event. */
 #include "config.h" /* _GNU_SOURCE */
 
