@@ -1,4 +1,5 @@
-/* The inventory holds the instances of all sources and the state of their checks. Performs no I/O.
+/* The inventory holds the instances that the agent has found in service files and containers, and the state of their
+ * health checks. Performs no I/O.
  *
  *     source_put ──► inventory ──► inventory_manifest ──► uplink ──► server
  *                     │     ▲

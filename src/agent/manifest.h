@@ -1,5 +1,5 @@
-/* A manifest states what the server should have from this agent. It is a copy, so that the thread that talks to the
- * server shares nothing with the inventory but immutable specs. */
+/* A manifest lists the instances and check results that the server should have from this agent. It is a copy, so that
+ * the thread that talks to the server shares nothing with the inventory but immutable specs. */
 #ifndef AGENT_MANIFEST_H
 #define AGENT_MANIFEST_H
 

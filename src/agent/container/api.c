@@ -1,4 +1,5 @@
-/* docs/design/agent.md lists the differences between the engines that this file hides. */
+/* Reads the responses of the Docker Engine API, from Docker or Podman. docs/design/agent.md lists the differences
+ * between the engines that this file hides. */
 #include "agent/container/api.h"
 
 #include <string.h>

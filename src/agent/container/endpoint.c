@@ -1,4 +1,6 @@
-/* An instance has one address, so the main port decides between the host's and the container's, and the named ports
+/* Chooses the address and the ports under which a container is registered.
+ *
+ * An instance has one address, so the main port decides between the host's and the container's, and the named ports
  * must follow. Docker's HostConfig.PortBindings lacks random ports and its top-level IPAddress is gone in API 1.52, so
  * everything comes from NetworkSettings.Ports and NetworkSettings.Networks. */
 #include "agent/container/endpoint.h"

@@ -1,4 +1,6 @@
-/* A value that cannot be used is an error, because a guess could send traffic to the wrong place. An unknown label is
+/* Parses the labels with which a container asks to be registered.
+ *
+ * A value that cannot be used is an error, because a guess could send traffic to the wrong place. An unknown label is
  * only a warning, so that a label of a later version does not remove a service. */
 #include "agent/container/labels.h"
 

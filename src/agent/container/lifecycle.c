@@ -1,4 +1,6 @@
-/* The port is probed only while there is doubt: until it first accepts a connection, after a stop signal that the
+/* Decides whether a running container is served, and when its port is probed.
+ *
+ * The port is probed only while there is doubt: until it first accepts a connection, after a stop signal that the
  * container has survived, while the engine is away, and while a better port or a second address may yet open.
  * Otherwise an idle container costs nothing. */
 #include "agent/container/lifecycle.h"

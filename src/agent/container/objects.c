@@ -1,4 +1,5 @@
-/* The reader only counts braces outside strings. jansson validates each object that this yields. */
+/* Splits a container engine's response into JSON objects as it arrives. The reader only counts braces outside strings.
+ * jansson validates each object that this yields. */
 #include "agent/container/objects.h"
 
 #include <string.h>

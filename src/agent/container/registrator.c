@@ -1,4 +1,6 @@
-/* A setting is such as SERVICE_TAGS=a or SERVICE_80_TAGS=a. Only known ones are printed, because other variables may
+/* Warns of a container's SERVICE_ settings for the tool registrator, and names the labels that replace them.
+ *
+ * A setting is such as SERVICE_TAGS=a or SERVICE_80_TAGS=a. Only known ones are printed, because other variables may
  * hold secrets. */
 #include "agent/container/registrator.h"
 

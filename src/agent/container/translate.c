@@ -1,4 +1,6 @@
-/* The labels say what to register (labels.c), and the network settings say where (endpoint.c). This file confines the
+/* Translates an inspected container into a service instance.
+ *
+ * The labels say what to register (labels.c), and the network settings say where (endpoint.c). This file confines the
  * checks to the container and builds the spec. */
 #include "agent/container/translate.h"
 

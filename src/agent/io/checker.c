@@ -1,4 +1,6 @@
-/* The agent's access to a container engine equals root, and its token can change the registry. A script gets neither:
+/* Runs the agent's health checks, and confines those that are scripts.
+ *
+ * The agent's access to a container engine equals root, and its token can change the registry. A script gets neither:
  * it runs as another user, without supplementary groups, and only if that user cannot open the sockets or the token. */
 #include "agent/io/checker.h"
 

@@ -1,4 +1,5 @@
-/* Runs the probes that the inventory schedules, and confines scripts. Use only on the event loop's thread. */
+/* Runs the agent's health checks when the inventory schedules them, and confines scripts. Use only on the event loop's
+ * thread. */
 #ifndef AGENT_IO_CHECKER_H
 #define AGENT_IO_CHECKER_H
 

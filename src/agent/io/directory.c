@@ -1,4 +1,6 @@
-/* Every scan reads all files, parses those that have changed, and hands the last valid contents of each to the
+/* Loads the agent's directory of service files, and follows its changes.
+ *
+ * Every scan reads all files, parses those that have changed, and hands the last valid contents of each to the
  * inventory. A problem with a file is logged when it appears or changes.
  *
  * A file that the server on this host loads too is left to it. Files are compared by their inodes, so paths and links

@@ -1,4 +1,4 @@
-/* The source of the instances that a directory of service files defines. Use only on the event loop's thread. */
+/* Gives the agent the instances that a directory of service files defines. Use only on the event loop's thread. */
 #ifndef AGENT_IO_DIRECTORY_H
 #define AGENT_IO_DIRECTORY_H
 

@@ -1,4 +1,6 @@
-/* The lock is an abstract Unix socket, which needs no writable directory and ends with its process. Any user can bind
+/* Determines the agent's identity, and locks it against a second agent.
+ *
+ * The lock is an abstract Unix socket, which needs no writable directory and ends with its process. Any user can bind
  * such a name, so an incumbent counts only if its credentials show the agent's own user. */
 #include "config.h" /* _GNU_SOURCE */
 #include "agent/io/identity.h"

@@ -1,4 +1,6 @@
-/* Each instance of the manifest, and each that an earlier agent has left, has a lease. Before each round of requests,
+/* Decides which instances the agent registers, drains or deregisters, and encodes their requests.
+ *
+ * Each instance of the manifest, and each that an earlier agent has left, has a lease. Before each round of requests,
  * this file derives the goals of the leases from the manifest. */
 #include "agent/io/leases.h"
 

@@ -1,5 +1,5 @@
-/* Makes a lease client follow the agent's manifest, and logs what happens to single instances. Sync the client only
- * while there is a manifest. */
+/* Keeps a lease for each instance that the agent should have registered (its manifest), and logs what happens to single
+ * instances. Sync the lease client only while there is a manifest. */
 #ifndef AGENT_IO_LEASES_H
 #define AGENT_IO_LEASES_H
 

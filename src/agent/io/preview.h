@@ -1,4 +1,4 @@
-/* The output of --dry-run. */
+/* Formats the instances that the agent would register, for `rollcall-agent --dry-run`. */
 #ifndef AGENT_IO_PREVIEW_H
 #define AGENT_IO_PREVIEW_H
 

@@ -1,4 +1,6 @@
-/* The thread connects, updates the facts, waits for a manifest that is based on them, and syncs the lease client: for
+/* Runs the agent's thread that talks to the server and keeps this host's instances registered.
+ *
+ * The thread connects, updates the facts, waits for a manifest that is based on them, and syncs the lease client: for
  * each new manifest, and whenever a renewal or a retry is due. Each new connection reads client.conf, the token and the
  * CA again, so all can be replaced. */
 #include "config.h"

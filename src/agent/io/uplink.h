@@ -1,5 +1,5 @@
-/* The uplink keeps the server's registrations equal to the latest manifest. It has a thread of its own, because the
- * client blocks, and a server that hangs must not delay checks or engine events.
+/* The uplink keeps the server's registrations equal to the agent's latest list of instances, the manifest. It has a
+ * thread of its own, because the client blocks, and a server that hangs must not delay checks or engine events.
  *
  *     event loop ── uplink_submit(manifest) ──► thread ──► server
  *                ◄────── on_facts ─────────────

@@ -1,4 +1,6 @@
-/* Events and listings only request an inspection, and a container has one inspection at a time. Its instance therefore
+/* Keeps the instance of one container up to date, from the container engine's events, inspections and port probes.
+ *
+ * Events and listings only request an inspection, and a container has one inspection at a time. Its instance therefore
  * always follows the engine's latest word, and no listing or replayed event can bring back a removed container. The
  * exceptions are a stop signal and an exit, which take effect at once, because the engine holds the container's lock,
  * and with it the inspection, while it cleans up. */

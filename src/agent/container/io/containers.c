@@ -1,5 +1,6 @@
-/* Connects the engines to the table of containers. All engines share one table, so a container that is visible on two
- * sockets, as when docker.sock is a link to Podman's socket, belongs to the first and is registered once. */
+/* Follows all container engines of this host, and passes their events and listings to the table of containers. All
+ * engines share one table, so a container that is visible on two sockets, as when docker.sock is a link to Podman's
+ * socket, belongs to the first and is registered once. */
 #include "agent/container/io/containers.h"
 
 #include <arpa/inet.h>

@@ -1,4 +1,6 @@
-/*     connect ──► GET /version ──► GET /events ──► GET /containers/json ──► wait ─┐
+/* Follows the events and the list of containers of one container engine, and reconnects after any failure.
+ *
+ *     connect ──► GET /version ──► GET /events ──► GET /containers/json ──► wait ─┐
  *        ▲                         (stays open)              ▲────────────────────┘
  *        └── reset ◄── any failure
  *

@@ -1,4 +1,5 @@
-/* Each response decides which request, if any, comes next. */
+/* Fetches the details of one container from its engine, in a series of requests. Each response decides which request,
+ * if any, comes next. */
 #include "agent/container/io/inspection.h"
 
 #include <string.h>

@@ -1,5 +1,5 @@
-/* Fetches all that the translation of one container needs: the container, the labels of its image, the container
- * whose network namespace it has joined, and its networks. */
+/* Fetches from a container engine all that is needed to register one container: the container, the labels of its image,
+ * the container whose network namespace it has joined, and its networks. */
 #ifndef AGENT_CONTAINER_IO_INSPECTION_H
 #define AGENT_CONTAINER_IO_INSPECTION_H
 

@@ -1,4 +1,6 @@
-/* A proxy closes the connection at once if the container refuses. So behind a proxy, the port counts as open if the
+/* Tests whether a container's TCP port accepts connections.
+ *
+ * A proxy closes the connection at once if the container refuses. So behind a proxy, the port counts as open if the
  * connection lasts or brings data. */
 #include "agent/container/io/port_probe.h"
 

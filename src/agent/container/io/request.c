@@ -1,4 +1,5 @@
-/* libcurl handles HTTP, including chunked responses and the reuse of connections. */
+/* Sends a GET request to a container engine's Unix socket. libcurl handles HTTP, including chunked responses and the
+ * reuse of connections. */
 #include "agent/container/io/request.h"
 
 #include <stdlib.h>
