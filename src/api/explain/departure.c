@@ -1,4 +1,3 @@
-/* See departure.h. */
 #include "api/explain/departure.h"
 
 #include <stdio.h>

@@ -1,4 +1,5 @@
-/* See explain.h. Instances store no time of their last state change; the change log and the alerts supply it.
+/* Explains why a DNS name does or does not resolve. Instances store no time of their last state change; the change log
+ * and the alerts supply it.
  *
  * No result, not even the choice between an explanation and an error, may depend on a service that the client may not
  * read. Such services are therefore removed from the lookup, and access is decided by the name alone. */

@@ -1,5 +1,5 @@
-/* A direct-mapped cache. The key consists of the route, the path argument and the parameters that affect the response.
- * A new entry evicts the previous one in its slot.
+/* A direct-mapped cache of encoded HTTP responses. The key consists of the route, the path argument and the parameters
+ * that affect the response. A new entry evicts the previous one in its slot.
  *
  * The version covers more than the service's revision, because check output can change without a new revision. */
 #include "api/http/cache.h"

@@ -1,4 +1,5 @@
-/* A writer follows a registry cursor, which stays valid while services and instances are added and removed.
+/* Writes long JSON lists of services or instances to HTTP clients, a slice at a time. A writer follows a registry
+ * cursor, which stays valid while services and instances are added and removed.
  *
  * A stream first sends the body of its `head`, a response that holds the start of the list. A shared head is in the
  * cache and owns the writer, and whichever stream reaches its end appends the next slice. If the cache has no room for

@@ -1,4 +1,5 @@
-/* The [http] section. It is compiled with --without-http too, so it uses nothing else in this directory. */
+/* The options of the [http] section of the configuration file. This part is compiled with --without-http too, so it
+ * uses nothing else in this directory. */
 #ifndef API_HTTP_OPTIONS_H
 #define API_HTTP_OPTIONS_H
 

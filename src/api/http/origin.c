@@ -1,4 +1,6 @@
-/* Any web page can make a browser send requests to 127.0.0.1 or the local network. The same-origin policy hides the
+/* Protects the HTTP API against cross-site requests and DNS rebinding.
+ *
+ * Any web page can make a browser send requests to 127.0.0.1 or the local network. The same-origin policy hides the
  * responses, unless the attacker points the page's host name at this server after it has loaded (DNS rebinding).
  *
  * The server therefore rejects writes that the browser marks as cross-site. A request without a token or TLS must also

@@ -1,4 +1,5 @@
-/* Request targets are untrusted. They are split before they are decoded, so an encoded '&' or '/' is part of a value.
+/* Parses the target of an HTTP request into a path and query parameters, and matches the path against routes. Request
+ * targets are untrusted. They are split before they are decoded, so an encoded '&' or '/' is part of a value.
  *
  * The parser rejects a '%' without two hex digits, %00 (because values are C strings), and more than HTTP_PARAMS_MAX
  * parameters. */

@@ -1,4 +1,6 @@
-/* Waiters are grouped by service name, so the service need not exist yet. A change moves a whole group to the `woken`
+/* Tracks the HTTP requests that wait for a change in the registry.
+ *
+ * Waiters are grouped by service name, so the service need not exist yet. A change moves a whole group to the `woken`
  * list in O(1). */
 #include "api/http/waiters.h"
 

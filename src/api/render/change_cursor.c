@@ -1,4 +1,6 @@
-/* A slice is limited in bytes and in steps, because most instances and changes may belong to other services and
+/* Sends one client a snapshot of the registry and then its changes, a slice at a time.
+ *
+ * A slice is limited in bytes and in steps, because most instances and changes may belong to other services and
  * produce no output. */
 #include "api/render/change_cursor.h"
 

@@ -1,6 +1,7 @@
-/* The one description of each object that clients see. The rollcall protocol and the native HTTP API pass their own
- * writer, and `rollcall --json` prints the RESP3 types as JSON, so all three have the same fields, names and types.
- * rollcall-protocol(7) documents the fields. A duration or time has its unit in its name.
+/* Writes the objects that clients see, such as instances and alerts, from one description for all output formats. The
+ * rollcall protocol and the native HTTP API pass their own writer, and `rollcall --json` prints the RESP3 types as
+ * JSON, so all three have the same fields, names and types. rollcall-protocol(7) documents the fields. A duration or
+ * time has its unit in its name.
  *
  * A function whose name ends in _fields adds members to a map that the caller has opened. The others write one value.
  * Unless a function says it filters, the caller checks that the client may read the object. Control thread only. */

@@ -1,4 +1,6 @@
-/* TOKEN REMAINS lists what a token was the last to write, and what does not soon end by itself. TOKEN LEASES lists
+/* The commands that show the effects of revoking a token.
+ *
+ * TOKEN REMAINS lists what a token was the last to write, and what does not soon end by itself. TOKEN LEASES lists
  * the instances that need its secret to stay registered. */
 #include <string.h>
 

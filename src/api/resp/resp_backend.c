@@ -1,4 +1,6 @@
-/* RESP announces the length of a map or array before its elements, but a description does not count its fields. A
+/* Writes structured values (base/writer.h) in RESP, the Redis protocol.
+ *
+ * RESP announces the length of a map or array before its elements, but a description does not count its fields. A
  * container therefore starts with the header of an empty one, and its length is filled in when it is closed. */
 #include "api/resp/resp_backend.h"
 

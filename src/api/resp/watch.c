@@ -1,5 +1,6 @@
-/* Frames changes and events for one client. A frame of WATCH has a type, the number from which to resume, and the
- * object. A subscriber receives the same object as JSON, because Redis clients expect a string as the message. */
+/* Encodes the changes and events that one client follows with WATCH or SUBSCRIBE. A frame of WATCH has a type, the
+ * number from which to resume, and the object. A subscriber receives the same object as JSON, because Redis clients
+ * expect a string as the message. */
 #include "api/resp/watch.h"
 
 #include <fnmatch.h>

@@ -1,4 +1,5 @@
-/* The rules that apply only to definitions that arrive over HTTP. rollcall-http(7) lists them. */
+/* Builds a registration from a request to the Consul-compatible API, with the rules that apply only over HTTP.
+ * rollcall-http(7) lists them. */
 #include "api/http/consul/draft.h"
 
 #include <stdio.h>

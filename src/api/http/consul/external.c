@@ -1,4 +1,4 @@
-/* catalog/register and catalog/deregister: instances on nodes that have no agent.
+/* Consul's catalog/register and catalog/deregister endpoints, which manage instances on nodes that have no agent.
  *
  * There is no node object. Each instance records its node in its metadata. As in Consul, a catalog check is never run:
  * it keeps the status that the last request gave it.

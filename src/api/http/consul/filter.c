@@ -1,4 +1,5 @@
-/* Parses and evaluates the expression in one pass, again for each element, because filtered lists are usually short.
+/* Implements Consul's ?filter expressions. It parses and evaluates an expression in one pass, again for each element,
+ * because filtered lists are usually short.
  *
  *     or_expr := and_expr { "or" and_expr }          and_expr := term { "and" term }
  *     term    := "not" term | "(" or_expr ")" | value ["not"] "in" selector | selector test

@@ -1,4 +1,6 @@
-/* In Consul, a service without an address has that of its agent, whatever that is at the time. Here such an instance is
+/* Updates the instances that use this host's address when that address changes, for the Consul-compatible API.
+ *
+ * In Consul, a service without an address has that of its agent, whatever that is at the time. Here such an instance is
  * stored with an address and marked with META_AGENT, and is registered again when this host's address changes. */
 #ifndef API_HTTP_CONSUL_FOLLOW_H
 #define API_HTTP_CONSUL_FOLLOW_H

@@ -1,4 +1,6 @@
-/* The index has an entry for each ServiceID, CheckID and node name found in metadata. Entries borrow their strings from
+/* An index that finds instances by their Consul IDs.
+ *
+ * The index has an entry for each ServiceID, CheckID and node name found in metadata. Entries borrow their strings from
  * the instance spec and are replaced when the spec changes.
  *
  *     by_text ──► newest "ext" ◄──► "ext" ◄──► "ext" ◄── by_instance

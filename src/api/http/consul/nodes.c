@@ -1,4 +1,6 @@
-/* There are no objects for nodes. An instance records where it came from, and the names are derived for each request,
+/* Derives the Consul agent that an HTTP request addresses, and the Consul node of an instance.
+ *
+ * There are no objects for nodes. An instance records where it came from, and the names are derived for each request,
  * so a change of [http] agent_per_host or of the cluster's nodes rewrites nothing.
  *
  * Any client can forge X-Forwarded-For. It selects among instances, and grants no permission. */

@@ -1,5 +1,5 @@
-/* Builds a Glushkov automaton and simulates it with bit sets. regcomp(3) is unsuitable for patterns from the network,
- * because a few bytes can make it use exponential time and memory. */
+/* Matches regular expressions in linear time. It builds a Glushkov automaton and simulates it with bit sets. regcomp(3)
+ * is unsuitable for patterns from the network, because a few bytes can make it use exponential time and memory. */
 #include "api/http/consul/regex.h"
 
 #include <limits.h>

@@ -1,5 +1,5 @@
-/* The selectors that Consul's API reference lists for each endpoint. A member that rollcall does not write, such as
- * Kind, has the zero value of its type. */
+/* Tables of the fields that a ?filter expression may test: the selectors that Consul's API reference lists for each
+ * endpoint. A member that rollcall does not write, such as Kind, has the zero value of its type. */
 #include "api/http/consul/filter.h"
 
 static const struct http_selector strings[] = {{"", SELECT_STRING, NULL}};

@@ -1,4 +1,5 @@
-/* The server starts after the stored instances and the service files are loaded, because it indexes the registry. */
+/* Starts, reloads and stops the HTTP server as a module of the daemon. The server starts after the stored instances and
+ * the service files are loaded, because it indexes the registry. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "api/http/consul/follow.h"

@@ -1,4 +1,4 @@
-/* Internals shared by the server*.c files in this directory. */
+/* Internals that the files of the HTTP server (server*.c) share. */
 #ifndef API_HTTP_IO_SERVER_PRIVATE_H
 #define API_HTTP_IO_SERVER_PRIVATE_H
 

@@ -1,6 +1,6 @@
-/* The types of the Consul-compatible API. A request takes its members from the decoder's tables. The rows here describe
- * only those for which a table does not give the type, or which HTTP treats differently from a service file. The
- * responses follow the functions in src/api/http/consul that write them. */
+/* Describes the JSON types of the Consul-compatible API for the OpenAPI document. A request takes its members from the
+ * decoder's tables. The rows here describe only those for which a table does not give the type, or which HTTP treats
+ * differently from a service file. The responses follow the functions in src/api/http/consul that write them. */
 #include "api/http/openapi/schema.h"
 #include "control/servicefile/definition.h"
 

@@ -1,5 +1,5 @@
-/* The types of the native API. They follow the functions in src/api/render and src/api/http/native that write these
- * objects. */
+/* Describes the JSON types of the native HTTP API for the OpenAPI document. They follow the functions in src/api/render
+ * and src/api/http/native that write these objects. */
 #include "api/http/openapi/schema.h"
 #include "control/notify/options.h"
 #include "model/registry/instance.h"

@@ -1,4 +1,6 @@
-/* TLS shares the port with cleartext connections, so a node keeps its address when a cluster moves to TLS. The first
+/* Detects TLS on a connection of the rollcall protocol, and runs the handshake.
+ *
+ * TLS shares the port with cleartext connections, so a node keeps its address when a cluster moves to TLS. The first
  * byte tells them apart: no request starts like a TLS handshake record (RFC 8446, 5.1). */
 #include <sys/socket.h>
 
