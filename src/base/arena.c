@@ -1,4 +1,6 @@
-/* Each block is at least twice as large as the previous one. A reset keeps the first block, so an arena that is reused
+/* An arena allocator, which serves small allocations from blocks that are freed together.
+ *
+ * Each block is at least twice as large as the previous one. A reset keeps the first block, so an arena that is reused
  * for small messages does not call malloc. */
 #include "base/arena.h"
 

@@ -1,5 +1,5 @@
-/* The buffer grows by doubling and always has one spare byte, so buf_cstr can add the terminating NUL without
- * allocating. */
+/* A growable byte buffer. The buffer grows by doubling and always has one spare byte, so buf_cstr can add the
+ * terminating NUL without allocating. */
 #include "base/buf.h"
 
 #include <stdarg.h>

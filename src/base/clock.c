@@ -1,4 +1,5 @@
-/* Dates are computed here because gmtime_r reads the environment and the time zone file. */
+/* Formats and parses timestamps, and advances the clock that times leases. Dates are computed here because gmtime_r
+ * reads the environment and the time zone file. */
 #include "base/clock.h"
 
 #include <stdbool.h>

@@ -1,5 +1,6 @@
-/* The native duration syntax is digits followed by one unit. It excludes spaces, signs, fractions and compound forms
- * such as 1h30m, so that all programs interpret a duration in the same way. */
+/* Parses and formats durations such as `30s`. The native duration syntax is digits followed by one unit. It excludes
+ * spaces, signs, fractions and compound forms such as 1h30m, so that all programs interpret a duration in the same
+ * way. */
 #include "base/duration.h"
 
 #include <inttypes.h>

@@ -1,4 +1,6 @@
-/* Error messages may quote untrusted input. Control characters are therefore replaced, so that a message remains a
+/* Formats error messages and describes error codes.
+ *
+ * Error messages may quote untrusted input. Control characters are therefore replaced, so that a message remains a
  * single line in the log and in a RESP error reply. */
 #include "base/err.h"
 

@@ -1,4 +1,6 @@
-/* The map grows by linear hashing (Litwin 1980). An insert into a full map adds one bucket and splits one existing
+/* An intrusive chained hash map.
+ *
+ * The map grows by linear hashing (Litwin 1980). An insert into a full map adds one bucket and splits one existing
  * chain, so its cost does not depend on the size of the map. With 2^k <= n_buckets < 2^(k+1), the low k+1 bits of the
  * hash select bucket i. If that bucket does not exist yet, bucket i - 2^k is used instead:
  *

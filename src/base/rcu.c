@@ -1,4 +1,6 @@
-/* Memory ordering. Each side stores, executes a fence, and then loads the other side's variable: the control thread
+/* Read-copy-update (RCU): delays freeing memory until no reader thread can still use it.
+ *
+ * Memory ordering. Each side stores, executes a fence, and then loads the other side's variable: the control thread
  * unpublishes an object and reads `seen`, while a reader sets `seen` and reads the published pointers. At least one
  * side therefore observes the other's store. The control thread can find a reader in three states:
  *

@@ -1,4 +1,5 @@
-/* A batch is an intrusive list. Object sizes come from malloc_usable_size, so objects do not have to store them. */
+/* Collects objects in batches, to be freed after an RCU grace period. A batch is an intrusive list. Object sizes come
+ * from malloc_usable_size, so objects do not have to store them. */
 #include "base/rcu_retire.h"
 
 #include <malloc.h>

@@ -1,4 +1,4 @@
-/* Sizes in the configuration and the token file. */
+/* Parses sizes such as `64k`, for the configuration and the token file. */
 #include "base/size.h"
 
 #include "base/text/ascii.h"

@@ -1,4 +1,6 @@
-/* Arming rounds the deadline up to a tick, and selects the level and slot from the highest byte in which that tick
+/* A hierarchical timing wheel, which keeps track of many deadlines.
+ *
+ * Arming rounds the deadline up to a tick, and selects the level and slot from the highest byte in which that tick
  * differs from the current one. Popping jumps between occupied slots until it passes the current time. The first
  * occupied slot after the current one, searching from level 0 upwards, is always the earliest, so skipping idle time is
  * free.

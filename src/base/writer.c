@@ -1,4 +1,4 @@
-/* The JSON back end of the writer. */
+/* The JSON back end of the format-independent writer of structured values (writer.h). */
 #include "base/writer.h"
 
 static void open_container(void *json, const char *key, enum writer_container container)

@@ -1,4 +1,4 @@
-/* The name of this host. */
+/* Compares a name with this machine's host name. */
 #ifndef BASE_IO_OWN_NAME_H
 #define BASE_IO_OWN_NAME_H
 

@@ -1,4 +1,6 @@
-/* Resolves the path one component at a time, as the kernel does. realpath would hide the links on the way, and a user
+/* Verifies that only trusted users can have changed a file or the path to it.
+ *
+ * The path is resolved one component at a time, as in the kernel. realpath would hide the links on the way, and a user
  * who can replace one of them chooses the file. */
 #include "base/io/trust.h"
 

@@ -1,5 +1,6 @@
-/* Computes the optimal string alignment distance, keeping three rows of the matrix. Swapping two adjacent letters is a
- * common typing error and counts as one edit. The input is untrusted, so its length is limited to NEAREST_WORD_MAX. */
+/* Finds the closest match for a mistyped word. It computes the optimal string alignment distance, keeping three rows of
+ * the matrix. Swapping two adjacent letters is a common typing error and counts as one edit. The input is untrusted, so
+ * its length is limited to NEAREST_WORD_MAX. */
 #include "base/text/nearest.h"
 
 #include <stdbool.h>

@@ -1,5 +1,5 @@
-/* The table lists the valid byte sequences of RFC 3629 section 4. The range of the second byte excludes overlong
- * encodings (lead bytes E0 and F0), surrogates (ED) and values above U+10FFFF (F4). */
+/* Validates and decodes UTF-8. The table lists the valid byte sequences of RFC 3629 section 4. The range of the second
+ * byte excludes overlong encodings (lead bytes E0 and F0), surrogates (ED) and values above U+10FFFF (F4). */
 #include "base/text/utf8.h"
 
 #include <string.h>
