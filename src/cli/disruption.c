@@ -1,5 +1,6 @@
-/* See disruption.h. Each service is judged from one consistent listing, so a lagging node cannot hide the drain of
- * another host. Only the node that owns an instance knows when it was probed, and is asked if that matters. */
+/* Works out whether the affected services can spare the instances of a drain, for `rollcall drain --wait`. Each service
+ * is judged from one consistent listing, so a lagging node cannot hide the drain of another host. Only the node that
+ * owns an instance knows when it was probed, and is asked if that matters. */
 #include "cli/disruption.h"
 
 #include <stdio.h>

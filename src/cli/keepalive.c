@@ -1,4 +1,6 @@
-/* Connection failures, UNAVAILABLE, LIMIT, QUOTA and BLOCKED are retried with backoff. Any other error ends the command
+/* Keeps one instance registered for `rollcall run` and `rollcall register --keep`.
+ *
+ * Connection failures, UNAVAILABLE, LIMIT, QUOTA and BLOCKED are retried with backoff. Any other error ends the command
  * only before the first registration. Afterwards it is retried on a new connection, for which the client reads
  * client.conf and its token and CA files again. */
 #include "cli/keepalive.h"

@@ -1,4 +1,3 @@
-/* See loopback_check.h. */
 #include "cli/loopback_check.h"
 
 #include <limits.h>

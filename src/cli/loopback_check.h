@@ -1,5 +1,5 @@
-/* Warns of a check of localhost that does not test its instance. The server runs the checks that clients register, so
- * localhost is the server's host. */
+/* Warns if a health check of localhost would test the server's host instead of its instance. The server runs the checks
+ * that clients register, so localhost is the server's host. */
 #ifndef CLI_LOOPBACK_CHECK_H
 #define CLI_LOOPBACK_CHECK_H
 

@@ -1,4 +1,5 @@
-/* See overrides.h. The server's overrides are validated like a request, so their names need no escaping. */
+/* Fetches, encodes and prints overrides, such as an operator's weights and host drains. The server's overrides
+ * are validated like a request, so their names need no escaping. */
 #include "cli/overrides.h"
 
 #include <inttypes.h>

@@ -1,4 +1,5 @@
-/* A supervisor can restart a program between two of its probes, so the ports are also tried much more often. */
+/* Verifies that instances keep working after `rollcall drain --off --wait` has returned them to service. A supervisor
+ * can restart a program between two of its probes, so the ports are also tried much more often. */
 #include "cli/probation.h"
 
 #include <poll.h>

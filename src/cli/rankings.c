@@ -1,4 +1,5 @@
-/* A reply has at most 100 rows per ranking, so a linear search finds the row to add to. */
+/* Sums and prints the nodes' rankings of DNS queries, for `rollcall queries --top`. A reply has at most 100 rows per
+ * ranking, so a linear search finds the row to add to. */
 #include "cli/rankings.h"
 
 #include <stdlib.h>

@@ -1,5 +1,6 @@
-/* Answers an operator's first questions on one screen. The totals come from INFO, which every token may
- * read. The other requests only add details, so a token with few rights still gets a summary.
+/* Writes the summary of `rollcall status`, which answers an operator's first questions on one screen. The totals come
+ * from INFO, which every token may read. The other requests only add details, so a token with few rights still gets a
+ * summary.
  *
  * Long lines are cut and long lists are counted. The last lines name the commands that show everything. Warnings are
  * never cut, because they end with the cause or the fix. */

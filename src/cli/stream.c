@@ -1,5 +1,5 @@
-/* Resumes with WATCH FROM. If the server no longer has the missed changes, because it restarted or its change log
- * overflowed, it sends a snapshot instead. */
+/* Follows the server's stream of changes, and reconnects after a failure. It resumes with WATCH FROM. If the server no
+ * longer has the missed changes, because it restarted or its change log overflowed, it sends a snapshot instead. */
 #include "cli/stream.h"
 
 #include <inttypes.h>

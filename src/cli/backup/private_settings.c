@@ -1,4 +1,6 @@
-/* The server remembers revocations, so a restore cannot undo one unless the store has been lost since. In that case
+/* Saves the stored tokens and the shared settings in a backup, and restores them.
+ *
+ * The server remembers revocations, so a restore cannot undo one unless the store has been lost since. In that case
  * nothing records it, so a restore names every token that it brings back. */
 #include "cli/backup/private_settings.h"
 

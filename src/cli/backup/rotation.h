@@ -1,5 +1,6 @@
-/* The directory of `rollcall backup --rotate`. Its backups are named rollcall-TIME-REGISTRY.json, as in
- * rollcall-20270102T193548Z-80afb69523909241.json. Other files are neither counted nor deleted. */
+/* Names new backups and deletes old ones in the directory of `rollcall backup --rotate`. Its backups are named
+ * rollcall-TIME-REGISTRY.json, as in rollcall-20270102T193548Z-80afb69523909241.json. Other files are neither counted
+ * nor deleted. */
 #ifndef CLI_BACKUP_ROTATION_H
 #define CLI_BACKUP_ROTATION_H
 

@@ -1,4 +1,6 @@
-/* The server parses and validates the text. This file only recognizes the lines that name a secret file. If it misses
+/* Reads the file of `rollcall config apply` and `rollcall config diff`, and the secret files that it names.
+ *
+ * The server parses and validates the text. This file only recognizes the lines that name a secret file. If it misses
  * one, the server rejects the path. */
 #include "config.h" /* _GNU_SOURCE */
 

@@ -1,4 +1,6 @@
-/* An upgraded host keeps its address while that works, because a new one changes IDs and drops drains. These checks
+/* Warns if a host registers its instances at an address that it should no longer use.
+ *
+ * An upgraded host keeps its address while that works, because a new one changes IDs and drops drains. These checks
  * name the address that a new host would get. */
 #include "cli/doctor/doctor.h"
 

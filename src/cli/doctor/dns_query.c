@@ -1,4 +1,6 @@
-/* ldns builds and parses the messages. Its resolver is not used, because it reports a closed UDP port as a timeout and
+/* Sends one DNS query for `rollcall doctor`, and parses the response.
+ *
+ * ldns builds and parses the messages. Its resolver is not used, because it reports a closed UDP port as a timeout and
  * does not return the cause of a network error. The doctor's advice depends on both. */
 #include "cli/doctor/dns_query.h"
 

@@ -1,4 +1,5 @@
-/* Checks the files on disk, which a running program may not have read yet. Each program tests its own. */
+/* Checks the configuration and service files on disk, which a running program may not have read yet. Each program tests
+ * its own. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/doctor/doctor.h"

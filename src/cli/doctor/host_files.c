@@ -1,5 +1,5 @@
-/* Follows the rules of glibc: a failed lookup continues with the next module unless an action ends it, and a module
- * that does not handle the name is "unavailable".
+/* Determines which module of nsswitch.conf(5) resolves a name. It follows the rules of glibc: a failed lookup continues
+ * with the next module unless an action ends it, and a module that does not handle the name is "unavailable".
  *
  * nss-mdns resolves names under .local with multicast DNS. Since 0.14, it handles only names with two labels and leaves
  * web.service.local to DNS, unless /etc/mdns.allow lists other domains. Its `minimal` modules ignore that file. */

@@ -1,5 +1,5 @@
-/* The end-to-end check. A child process calls getaddrinfo, as an application would, and is killed on timeout. The
- * result must agree with the server's response. */
+/* Checks end to end that a program on this host can resolve a service name. A child process calls getaddrinfo, as an
+ * application would, and is killed on timeout. The result must agree with the server's response. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/doctor/doctor.h"

@@ -1,5 +1,5 @@
-/* Warns if the instances of the name have different ports. The check reads SRV records, so it also works on a host that
- * has only DNS access to the server. */
+/* Warns if the instances behind a service name have different ports. The check reads SRV records, so it also works on a
+ * host that has only DNS access to the server. */
 #include "cli/doctor/doctor.h"
 
 #include <ldns/ldns.h>

@@ -1,4 +1,5 @@
-/* Other clients advance the server's rotation too, so the doctor must treat its lookups as a random sample. */
+/* Counts how often each address of a service comes first in lookups, and compares such samples. Other clients advance
+ * the server's rotation too, so the doctor must treat its lookups as a random sample. */
 #include "cli/doctor/shares.h"
 
 #include <stdio.h>

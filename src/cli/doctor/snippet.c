@@ -1,4 +1,6 @@
-/* The snippets are embedded at build time, so `rollcall doctor` suggests exactly the tested files in
+/* Fills in the snippets of resolver configuration that `rollcall doctor` suggests.
+ *
+ * The snippets are embedded at build time, so `rollcall doctor` suggests exactly the tested files in
  * contrib/resolver. */
 #include "cli/doctor/snippet.h"
 

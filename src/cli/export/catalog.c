@@ -1,5 +1,6 @@
-/* Lists the service names, then sends a LIST for each. The requests are pipelined, so that round trips do not dominate
- * with many small services. Each instance is converted to an instance spec, and its reply is freed immediately.
+/* Reads the services and their instances from the server for `rollcall export`. It lists the service names, then sends
+ * a LIST for each. The requests are pipelined, so that round trips do not dominate with many small services. Each
+ * instance is converted to an instance spec, and its reply is freed immediately.
  *
  * The result is not a snapshot across services: each reflects the time at which it was read. An invalid instance, for
  * example from an incompatible server, aborts the read with an error that names it. */

@@ -1,4 +1,4 @@
-/* The inverse of screen_endpoint; see endpoint.h. */
+/* Parses an address with an optional port. This is the inverse of screen_endpoint. */
 #include "cli/input/endpoint.h"
 
 #include <string.h>

@@ -1,4 +1,5 @@
-/* See instance.h. The protocol identifies instances only by service and ID, so the client searches the listings. */
+/* Finds the instance that a command's operands name. The protocol identifies instances only by service and ID, so the
+ * client searches the listings. */
 #include "cli/input/instance.h"
 
 #include <stdio.h>

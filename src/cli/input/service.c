@@ -1,4 +1,3 @@
-/* See service.h. */
 #include "cli/input/service.h"
 
 #include <string.h>

@@ -1,4 +1,6 @@
-/* The words of other tools are only suggested and never run, so that scripts have one spelling to rely on. They take
+/* Suggests what the user meant by an unknown command.
+ *
+ * The words of other tools are only suggested and never run, so that scripts have one spelling to rely on. They take
  * precedence over similar spellings, which can have the opposite meaning, as with "unregister" and "register". */
 #include "cli/input/suggest.h"
 

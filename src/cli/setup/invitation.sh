@@ -1,4 +1,5 @@
-# Invitations. An invitation is text that is validated as data, line by line, before any of it is used:
+# Writes and reads invitations, the files with which a host joins the cluster. An invitation is text that is validated
+# as data, line by line, before any of it is used:
 #
 #     rollcall-invitation 1
 #     FIELD VALUE               see field_patterns

@@ -1,4 +1,4 @@
-# The command lines of both programs.
+# Parses the command lines of rollcall-cluster and rollcall-resolver, and runs the command.
 
 print_cluster_help() {
     cat <<END

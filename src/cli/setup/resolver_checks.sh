@@ -1,5 +1,5 @@
-# Finds what would let the local resolver change other names than the servers'. `enable` refuses after an error, and
-# `check` repeats all of it for `rollcall doctor`, because hosts change.
+# Checks that the local resolver can work on this host without changing how names outside the servers' domains resolve.
+# `enable` refuses after an error, and `check` repeats all of it for `rollcall doctor`, because hosts change.
 
 # report error|warning PROBLEM REMEDY_LINE...: cli/doctor/local_resolver.c reads this format.
 report() {

@@ -1,4 +1,4 @@
-# The generated configuration of the node, the clients and the agent. Each apply_ function writes its files, and
+# Generates the configuration of this host's cluster node, clients and agent. Each apply_ function writes its files, and
 # restarts or reloads only what they affect.
 
 main_config=$etc/rollcalld.conf

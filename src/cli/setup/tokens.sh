@@ -1,6 +1,7 @@
-# The tokens of the hosts. Their names record a host's role, even before it has joined: host-NAME, also admin-NAME for a
-# server, and host-NAME.node for a node. The store has one secret for each name. A host gets another one under a name
-# with a number, such as host-NAME.2, so that it keeps working until it has applied that.
+# Grants, renews and revokes the access tokens of the cluster's hosts. Their names record a host's role, even before it
+# has joined: host-NAME, also admin-NAME for a server, and host-NAME.node for a node. The store has one secret for each
+# name. A host gets another one under a name with a number, such as host-NAME.2, so that it keeps working until it has
+# applied that.
 
 issued=$state/issued            # The secrets that this server has issued, so that it can repeat an invitation.
 outdated=$state/outdated-tokens # The names of those that `ca retire` will revoke.

@@ -1,4 +1,6 @@
-/* The kernel remembers the target of each connection, so new rules do not affect existing connections. A pending one is
+/* Moves or resets the existing connections to a virtual address when its targets change.
+ *
+ * The kernel remembers the target of each connection, so new rules do not affect existing connections. A pending one is
  * moved as soon as its target leaves. An open one is reset in only two cases: its target has given its tag to another
  * instance, or its target's host is dead.
  *

@@ -1,4 +1,5 @@
-/* Applies changes of the table to the connections that exist already. Failures are printed once. */
+/* Applies changes in the targets of virtual addresses to the connections that exist already. Failures are printed
+ * once. */
 #ifndef CLI_VIRTUAL_CONNECTIONS_H
 #define CLI_VIRTUAL_CONNECTIONS_H
 

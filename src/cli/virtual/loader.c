@@ -1,4 +1,6 @@
-/* The table is loaded in one transaction if possible, and afterwards only the chains that have changed. If nft rejects
+/* Loads the nftables rules for the virtual addresses into the kernel, and keeps them up to date.
+ *
+ * The table is loaded in one transaction if possible, and afterwards only the chains that have changed. If nft rejects
  * a transaction, it is divided until the parts succeed or the failing address is found. That is routine in a user
  * namespace, where a transaction is limited to about 300 rules. */
 #include "cli/virtual/loader.h"

@@ -1,4 +1,5 @@
-/* Keeps the table equal to the server's reply to VIRTUAL. After a change, only that service is read again.
+/* Keeps this host's table of virtual addresses and their targets equal to the server's reply to VIRTUAL. After a
+ * change, only that service is read again.
  *
  * Names and addresses end up in firewall rules, so they are validated here, even those from the saved file. */
 #include "cli/virtual/table.h"
