@@ -1,4 +1,5 @@
-/* The client's interface is blocking, but its sockets are not: every wait is a poll with the request's deadline.
+/* Connects to a rollcall server, sends requests and receives their replies. The client's interface is blocking, but its
+ * sockets are not: every wait is a poll with the request's deadline.
  *
  * Connection, resolution, timeout and protocol errors name the server's address. They close the connection, because a
  * late reply would be mistaken for the reply to the next request. An interrupt, such as a signal during `rollcall run`,

@@ -1,4 +1,6 @@
-/* The server handles the requests for one instance in order. Each plan is ordered so that a failing or stopping
+/* Plans the requests that register, renew, drain or remove one instance, and interprets their replies.
+ *
+ * The server handles the requests for one instance in order. Each plan is ordered so that a failing or stopping
  * instance is not served even for a moment.
  *
  * An identical REGISTER only renews the lease, so it is sent whenever there is a doubt. Every renewal repeats the

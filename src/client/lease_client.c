@@ -1,4 +1,6 @@
-/* A round plans the requests of every lease, and sends them in pipelines. A refusal concerns one instance, and does not
+/* Keeps a set of instances registered over one connection, and fails over between servers.
+ *
+ * A round plans the requests of every lease, and sends them in pipelines. A refusal concerns one instance, and does not
  * stop the others. NOAUTH, a malformed reply, and UNAVAILABLE for all requests concern the server, so the next one is
  * tried, unless the server says that the others are no better off. */
 #include "client/lease_client.h"

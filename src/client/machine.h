@@ -1,4 +1,4 @@
-/* Tells this machine from an earlier one that had the same address and token. */
+/* Derives an ID that distinguishes this machine from an earlier one with the same address and token. */
 #ifndef CLIENT_MACHINE_H
 #define CLIENT_MACHINE_H
 

@@ -1,6 +1,6 @@
-/* The requests with which a lease client registers a port check, and reports its results. A program calls
- * port_check_init, sets lease.port, and adds port_check_text to its REGISTER. The lease client does the rest. Times are
- * clock_mono_ms. */
+/* Builds the requests with which a client registers a check of an instance's port, and reports its results. A program
+ * calls port_check_init, sets lease.port, and adds port_check_text to its REGISTER. The lease client does the rest.
+ * Times are clock_mono_ms. */
 #ifndef CLIENT_PORT_REQUEST_H
 #define CLIENT_PORT_REQUEST_H
 

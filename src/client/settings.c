@@ -1,4 +1,5 @@
-/* The token in client.conf belongs to the servers in client.conf, so it is not sent just anywhere. */
+/* Chooses a client's servers, TLS settings and token from its options, the environment and client.conf. The token in
+ * client.conf belongs to the servers in client.conf, so it is not sent just anywhere. */
 #include "config.h"
 
 #include "client/settings.h"
