@@ -1,5 +1,6 @@
-/* rollcall-relay shares the sockets of the local resolver, and answers the queries that the resolver leaves unread.
- * That one rule covers a resolver that cannot start, hangs, restarts or has been disabled. See rollcall-resolver(8).
+/* rollcall-relay is the fallback for this host's local DNS resolver: it shares the resolver's sockets, and answers the
+ * queries that the resolver leaves unread. That one rule covers a resolver that cannot start, hangs, restarts or has
+ * been disabled. See rollcall-resolver(8).
  *
  * Each query or connection gets a process of its own. The unit limits their number. */
 #include "config.h" /* _GNU_SOURCE */

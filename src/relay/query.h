@@ -1,4 +1,5 @@
-/* Relays one query. The calls block, and read the host's files each time, so the relay has no state to go stale. */
+/* Relays one DNS query to the rollcall servers or the host's own name servers. The calls block, and read the host's
+ * files each time, so the relay has no state to go stale. */
 #ifndef RELAY_QUERY_H
 #define RELAY_QUERY_H
 
