@@ -17,7 +17,6 @@ EXTRA_DIST += \
 	contrib/test \
 	contrib/try \
 	contrib/try-cluster \
-	contrib/upgrade_check.sh \
 	tests/runner/steps.sh \
 	tests/runner/summarize \
 	tests/runner/retry_once \
@@ -47,14 +46,6 @@ fill_paths = sed -e 's|@bindir[@]|$(bindir)|g' -e 's|@sbindir[@]|$(sbindir)|g' -
 	-e 's|@pkglibexecdir[@]|$(pkglibexecdir)|g'
 $(bin_SCRIPTS): $(setup_parts) Makefile
 	$(AM_V_GEN)$(fill_paths) $(setup_parts) > $@.new && chmod +x $@.new && mv $@.new $@
-
-# Automake has no hook that precedes the installation, and would omit its own rule for a target that is named here.
-checked_targets = install install-exec
-.PHONY: before-install
-$(checked_targets): before-install
-before-install:
-	@test -n "$(DESTDIR)" || \
-		{ . $(srcdir)/contrib/upgrade_check.sh && check_upgrade "$(bindir)/rollcall" "$(sysconfdir)/rollcall"; }
 
 # These targets need root and a Debian mirror. The scripts list their variables.
 .PHONY: check-packages check-cluster check-boot check-resolver check-applications check-container check-arm64

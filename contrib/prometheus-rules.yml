@@ -1,5 +1,5 @@
-# Alert rules for Prometheus and rollcall 2.1 or later. Scrape each cluster as one job, so that a fault alerts once and
-# not per node. The job's name should contain "rollcall", and its token needs the right read=*.
+# Alert rules for Prometheus. Scrape each cluster as one job, so that a fault alerts once and not per node. The job's
+# name should contain "rollcall", and its token needs the right read=*.
 groups:
   - name: rollcall
     rules:

@@ -345,7 +345,7 @@ def test_an_unusable_pod_affects_no_other(site, namespace):
     site.wait_addresses("web", A)
 
 
-def test_the_file_of_release_1_2_is_kept_until_a_listing_succeeds(site, namespace):
+def test_a_plain_file_in_place_of_the_link_is_kept_until_a_listing_succeeds(site, namespace):
     shop = namespace()
     old_file = site.host.path(f"/etc/rollcall/services.d/kubernetes-{shop.name}.json")
     old_file.write_text(json.dumps({"services": {"web": [f"{A}:8080"]}}))
