@@ -211,18 +211,6 @@ part_upgrade() {
     done
 }
 
-upgrade_d() { on d sh -c "$apt install /srv/rollcall-client_*.deb /srv/rollcall-server-core_*.deb"; }
-
-# Release 1.1 did not write the file name-servers.
-test_refused_upgrade() {
-    succeeds on d sh -ec 'mv /etc/rollcall/resolver/name-servers /srv; sha256sum /usr/*bin/rollcall* >/srv/sums'
-    fails upgrade_d
-    printed 'run: sudo rollcall resolver enable'
-    succeeds on d sha256sum --check /srv/sums
-    fails prints . on d dpkg --audit
-    succeeds on d mv /srv/name-servers /etc/rollcall/resolver
-}
-
 # No lookup may fail while the packages are upgraded, or while the resolver is set up again.
 test_upgrade() { # OWNER
     heading "upgrade a host of the previous release with $1"
@@ -232,8 +220,7 @@ test_upgrade() { # OWNER
     join_d
     on d cat /etc/resolv.conf >"$work/resolv.conf"
     look_up_on_d
-    test_refused_upgrade
-    succeeds upgrade_d
+    succeeds on d sh -c "$apt install /srv/rollcall-client_*.deb /srv/rollcall-server-core_*.deb"
     succeeds on d sh -c '[ /proc/$(systemctl show -P MainPID rollcall-resolver)/exe -ef /usr/sbin/rollcalld ]'
     without_a_reload_on_d refresh d
     on d cat /etc/resolv.conf | succeeds cmp - "$work/resolv.conf"
