@@ -798,6 +798,7 @@ current_other_servers() (
 
 leave_cluster() {
     local advice='' heirs='' clients unit
+    refuse_old_resolver
     check_resolver_can_stop
     clients=$(cat "$enabled_clients" 2>/dev/null) || :
     if [ -e "$ca_key" ] || [ -e "$next_ca_key" ]; then

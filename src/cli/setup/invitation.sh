@@ -109,7 +109,7 @@ check_certificates() {
     local file output
     for file in "$bundle"/node.pem "$bundle"/member.pem; do
         [ -e "$file" ] || continue
-        # Release 2.0 issues certificates that are valid only from that second, and a new host may yet set its clock.
+        # A new host may yet set its clock.
         await "use the certificate ${file##*/}" is_in_force "$file"
         retry 30 "use the certificate ${file##*/}; compare the clocks of the hosts" is_in_force "$file"
         output=$(openssl verify -CAfile "$bundle/ca.pem" -verify_ip "$address" "$file" 2>&1) ||

@@ -71,7 +71,7 @@ has_own_cache() {
     [[ ! $(resolved_setting DNS) =~ ^(127\.|\[?::1\b) ]]
 }
 
-# Succeeds if a release before 2.1 has turned that cache off, so that the local resolver must keep one.
+# Succeeds if the drop-in has no mark for the cache. It then turns that cache off, and the local resolver keeps one.
 is_cache_replaced() { [ -e $resolved_drop_in ] && ! grep -q "^${own_mark}cache" $resolved_drop_in; }
 
 # ── changing them ──

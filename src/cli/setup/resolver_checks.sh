@@ -135,7 +135,7 @@ check_firewall() {
         responds_on_bridge "$bridge" || report_blocked_bridge "$bridge"
     done
     if iptables -t nat -C POSTROUTING -o rollcall0 -j MASQUERADE >/dev/null 2>&1; then
-        report warning "the firewall rules that release 1.2 suggested let other hosts query the local resolver" \
+        report warning "the firewall lets other hosts query the local resolver" \
             "Limit the rule \`-o rollcall0 -j MASQUERADE\` to the containers' subnet, as with -s 172.17.0.0/16."
     fi
 }
@@ -215,21 +215,19 @@ check_effects() { # MANAGER
 check_set_up() { # MANAGER
     local remedy="Run \`sudo rollcall resolver enable\` again."
     if grep -qs '^serve_stale' "$resolver_config"; then
-        report warning "release 1.2 has set up the local resolver, which can therefore change other names" "$remedy"
+        report warning "the local resolver's set-up is outdated, and can change other names" "$remedy"
     elif [ "$1" != "$(cat "$resolver_manager")" ]; then
         report warning "another program now manages $resolv_conf" "$remedy"
-    elif [ "$1" = resolved ] && is_cache_replaced; then
-        report warning "the local resolver still caches in place of systemd-resolved, as before release 2.1" "$remedy" \
-            "That reloads systemd-resolved, so lookups can fail for a moment."
     elif [ "$1" = resolved ] && ! is_resolved_current; then
-        report warning "systemd-resolved has new name servers or cache settings, which may not apply" "$remedy"
+        report warning "the set-up does not match the name servers or cache settings of systemd-resolved" "$remedy" \
+            "That can reload systemd-resolved, during which lookups fail for a moment."
     elif [ "$1" = resolved ] && ! has_search_routes; then
         report warning "systemd-resolved can send a service's name to the name server of a search domain" "$remedy" \
             "Then run \`$restart_resolved\`, during which lookups can fail for a moment."
     elif [ "$1" = file ] && is_replaced_by_proxmox; then
         report warning "Proxmox will replace $resolv_conf at this container's next start" "$remedy"
     elif is_dhclient_hook_outdated; then
-        report warning "the hook of dhclient is from another release, and may ignore DHCPv6" "$remedy"
+        report warning "the hook of dhclient differs from the one that this release writes" "$remedy"
     fi
 }
 

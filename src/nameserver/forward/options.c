@@ -187,8 +187,8 @@ static int resolve_failover(const struct ini_section *s, const struct config_for
     return 0;
 }
 
-/* The local resolver has defaults of its own. As lines of its generated file, they would miss a host that is upgraded,
- * and `cache = 0` would take the stale responses from one that returns to release 2.0. */
+/* The local resolver has defaults of its own. They are not lines of its generated file, because an upgrade leaves that
+ * file as it is. */
 static void detect_local_resolver(const struct ini_section *s, const struct config *c)
 {
     struct config_forward *f = s->values;

@@ -26,7 +26,7 @@ uint32_t name_servers_read_timeout_ms(const char *path);
 enum resolved_cache {
     RESOLVED_CACHE_NONE,     /* It does not use the local resolver, or would have no cache without it either. */
     RESOLVED_CACHE_ON,       /* It caches the local resolver's responses. */
-    RESOLVED_CACHE_REPLACED, /* A release before 2.1 has turned its cache off, in favour of the local resolver's. */
+    RESOLVED_CACHE_REPLACED, /* The drop-in has no mark for the cache and turns it off, so ours replaces it. */
 };
 
 /* Returns how `rollcall resolver enable` has left the cache of systemd-resolved. */

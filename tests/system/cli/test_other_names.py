@@ -228,7 +228,7 @@ def test_the_printed_firewall_rules_admit_only_containers(site, program, firewal
     assert site.complaints().startswith("error: containers on docker0 cannot reach")
     site.host.run("iptables -t nat -I POSTROUTING -o rollcall0 -j MASQUERADE")
     wait_until(lambda: neighbour_gets_a_response(site))
-    assert "let other hosts query" in site.complaints()
+    assert "lets other hosts query" in site.complaints()
 
 
 # ── warnings ──
@@ -287,7 +287,7 @@ def test_the_doctor_notices_a_missing_domain_and_an_old_set_up(site):
     site.host.run(f"printf '[forward]\\nserve_stale = 1d\\n' >>{site.host.etc}/resolver/rollcalld.conf")
     complaints = site.complaints()
     assert complaints.count(AGAIN) == 3
-    assert all(word in complaints.lower() for word in ("service.internal", "lab.example", "release 1.2"))
+    assert all(word in complaints.lower() for word in ("service.internal", "lab.example", "set-up is outdated"))
     site.host.run(ENABLE)
     assert site.complaints() == ""
     assert site.resolves("web.service.internal", WEB_ADDRESS) and site.resolves("scope.lab.example", "10.98.0.1")

@@ -276,13 +276,19 @@ def test_a_kubernetes_node_is_refused_unless_it_is_enabled(site, host):
     assert_all_resolve(site)
 
 
-@pytest.mark.parametrize("files", ["cluster/resolver", "resolver/{owner,verified}"], ids=["1.0", "1.1"])
+@pytest.mark.parametrize("files", ["cluster/resolver", "resolver/{owner,verified}"], ids=["elsewhere", "incomplete"])
 def test_the_set_up_of_an_unsupported_release_is_left_alone(site, host, files):
     host.run(f"mkdir -p {host.etc}/{{cluster,resolver}}; echo file | tee {host.etc}/{files}")
     before = site.settings()
-    for command in ENABLE, DISABLE:
-        assert "use the programs of release 1.2" in host.refusal(command)
+    for command in ENABLE, DISABLE, "rollcall resolver upgrade":
+        assert "Undo it with the release that made it" in host.refusal(command)
         assert site.settings() == before
+
+    host.run("cp /usr/local/bin/rollcall-{resolver,cluster}")  # Both are the same script.
+    host.run(f"cd {host.etc}/cluster; echo 1 app host {host.network.address} >identity; echo {SERVER} >servers")
+    before = site.settings()
+    assert "Undo it with the release that made it" in host.refusal("rollcall cluster leave --force")
+    assert site.settings() == before
 
 
 def test_dhclient_keeps_the_local_resolver_and_obeys_the_operators_hook(site, host):
@@ -359,10 +365,7 @@ def test_a_proxmox_container_keeps_the_resolver_at_its_next_start(site):
     assert host.attempt(ENABLE).stderr == "Nothing has changed.\n"
     host.run(f"{DISABLE}; [ ! -L /etc/.pve-ignore.resolv.conf ]")
 
-    host.run(f"{ENABLE}; cp -a /etc/.pve-ignore.resolv.conf /etc/flag; {DISABLE}")
-    host.run("[ ! -f /etc/flag ]")  # Release 2.1 would leave it behind.
-
-    host.run(f"{ENABLE}; rm /etc/.pve-ignore.resolv.conf")  # as with release 2.1
+    host.run(f"{ENABLE}; rm /etc/.pve-ignore.resolv.conf")
     assert "Proxmox will replace" in site.complaints()
     host.run(f"touch /etc/.pve-ignore.resolv.conf; {DISABLE}; [ -e /etc/.pve-ignore.resolv.conf ]")
 

@@ -1,4 +1,4 @@
-"""A host with the local resolver follows changes as it would without, also after an upgrade from release 2.0."""
+"""A host with the local resolver follows changes as it would without, also after an upgrade."""
 
 import re
 import shutil
@@ -75,9 +75,6 @@ def test_a_plain_host_sees_a_new_or_changed_name_at_once(site):
     assert site.resolves(NEW)
     assert follows_a_change(site)
     assert site.host.run(f"dig +noall +answer {WEB}").split()[1] == "1"
-
-    # Release 2.0 would serve no stale responses with this line.
-    assert "cache" not in site.host.path(f"{site.host.etc}/resolver/rollcalld.conf").read_text()
 
 
 def test_systemd_resolved_caches_other_names_but_no_services(site):
@@ -197,7 +194,7 @@ def test_an_upgrade_replaces_the_hook_of_dhclient(site):
     site.host.run(ENABLE)
     hook = site.host.path(HOOK).read_text()
     site.write(HOOK, hook.replace("dhcp6", "domain"))
-    assert "may ignore DHCPv6" in site.complaints()
+    assert "the hook of dhclient differs" in site.complaints()
     site.server.stop()
     assert "warning" not in site.host.run("rollcall resolver upgrade 2>&1")
     assert site.host.path(HOOK).read_text() == hook
@@ -206,12 +203,12 @@ def test_an_upgrade_replaces_the_hook_of_dhclient(site):
 def test_an_upgrade_leaves_systemd_resolved_running_and_the_host_with_one_cache(site):
     site.start_resolved()
     site.host.run(f"""{ENABLE}
-        sed -i '/^CacheFromLocalhost/d; /^#rollcall: cache/d; s/^Cache=.*/Cache=no/' {DROP_IN} # as in release 2.0
+        sed -i '/^CacheFromLocalhost/d; /^#rollcall: cache/d; s/^Cache=.*/Cache=no/' {DROP_IN}
         systemctl restart systemd-resolved rollcall-resolver""")
     show_pid = "systemctl show -P MainPID systemd-resolved"
     pid = site.host.run(show_pid)
     for text in site.host.run("rollcall resolver upgrade 2>&1"), site.complaints():
-        assert re.match("warning: .* in place of systemd-resolved.*\n.*rollcall resolver enable", text)
+        assert re.match("warning: .* cache settings of systemd-resolved\n.*rollcall resolver enable", text)
     assert site.host.run(show_pid) == pid
     assert not follows_a_change(site)
     site.host.run(cure("resolver/conf.d"))

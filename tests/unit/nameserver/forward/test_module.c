@@ -702,7 +702,7 @@ static void live_servers_serve_a_host_without_name_servers(void **state)
 
 #define REVERSE_SECTION "[forward in-addr.arpa]\nlive = yes\nupstreams = 192.0.2.5\n"
 
-static void resolver_file_of_1_2_changes_no_other_name(void **state)
+static void outdated_resolver_file_changes_no_other_name(void **state)
 {
     configure("serve_stale = 1d\n" REVERSE_SECTION LIVE_SECTION);
     expect_routes(". ordered 1 2; sd. 2 5 3");
@@ -745,7 +745,7 @@ int main(void)
         TEST(live_servers_get_no_other_names),
         TEST(live_server_in_the_system_file_keeps_its_place),
         TEST(live_servers_serve_a_host_without_name_servers),
-        TEST(resolver_file_of_1_2_changes_no_other_name),
+        TEST(outdated_resolver_file_changes_no_other_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
