@@ -22,8 +22,6 @@ libagent_io_a_SOURCES = \
 	src/agent/io/leases.h \
 	src/agent/io/options.c \
 	src/agent/io/options.h \
-	src/agent/io/old_port_record.c \
-	src/agent/io/old_port_record.h \
 	src/agent/io/preview.c \
 	src/agent/io/preview.h \
 	src/agent/io/resolver_check.c \

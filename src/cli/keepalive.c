@@ -59,9 +59,6 @@ static int update_own_address(struct keepalive *k, struct err *e)
 static int prepare(struct lease_client *c, bool is_renewal, struct err *e)
 {
     struct keepalive *k = keepalive_of(c);
-    bool is_stopping = k->lease.goal > LEASE_SERVED;
-    if (k->registration->is_unready && !is_stopping)
-        k->lease.goal = client_may_use(&c->client, FEATURE_UNREADY) ? LEASE_SERVED : LEASE_KEPT;
     if (k->lease.goal != LEASE_SERVED)
         return 0;
     int rc = k->own_address != NULL ? update_own_address(k, e) : 0;
@@ -74,7 +71,7 @@ static void encode_register(struct lease_client *c, struct lease *l, struct buf 
     struct keepalive *k = keepalive_of(c);
     const char *argv[REGISTRATION_ARGC_MAX + 4];
     size_t argc = registration_argv(k->registration, l->holder, argv);
-    if (k->stated_id != NULL && client_may_use(&c->client, FEATURE_STATED_ID)) {
+    if (k->stated_id != NULL) {
         argv[argc++] = attribute_table[ATTRIBUTE_STATED_ID].keyword;
         argv[argc++] = k->stated_id;
     }

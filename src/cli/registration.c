@@ -24,13 +24,6 @@ int registration_option(const struct cli *cli, struct registration *r, const str
     if (r->n_options + 3 + 3 + 2 > CLIENT_ARGS_MAX)
         return cli_usage(cli, "too many options");
 
-    if (row->key == REGISTRATION_KEY_SESSION) {
-        cli_fail(CLI_OK, "warning: --session no longer ends the instance with its connection; "
-                         "use --check or a short --ttl");
-        r->options[r->n_options++] = "SESSION"; /* The server chooses the lease, and logs the warning. */
-        return CLI_OK;
-    }
-
     const struct attribute *a = &attribute_table[row->key - REGISTRATION_KEY(0)];
     char *equals = a->type == ATTR_MAP ? strchr(value, '=') : NULL;
     if (a->type == ATTR_MAP && (equals == NULL || equals == value))
@@ -93,7 +86,7 @@ const char *registration_meta(const struct registration *r, const char *key)
     return NULL;
 }
 
-/* Sets r->is_udp, and turns the protocol of the port into a named port, which a server of 1.2 accepts too. */
+/* Sets r->is_udp, and turns the protocol of the port into the named port MAIN_UDP_PORT. */
 static void split_protocol(struct registration *r)
 {
     const char *given = r->port;

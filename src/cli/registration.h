@@ -9,20 +9,16 @@
 #include "cli/input/endpoint.h"
 #include "model/spec/attribute.h"
 
-#define REGISTRATION_KEY(id)     ((id) + 1) /* offset by 1, because key 0 terminates an option table */
-#define REGISTRATION_KEY_SESSION REGISTRATION_KEY(N_REGISTER_OPTIONS)
-#define REGISTRATION_KEYS        (REGISTRATION_KEY_SESSION + 1) /* the first key for a command's own options */
+#define REGISTRATION_KEY(id) ((id) + 1) /* offset by 1, because key 0 terminates an option table */
+#define REGISTRATION_KEYS    REGISTRATION_KEY(N_REGISTER_OPTIONS) /* the first key for a command's own options */
 
 #define REGISTRATION_ARGC_MAX (4 + CLIENT_ARGS_MAX + 4)
 
 #define REGISTRATION_ROW(keyword, name, usage, option, placeholder, help, ...)                                         \
     {REGISTRATION_KEY(ATTRIBUTE_##keyword), 0, option, placeholder, help},
-#define REGISTRATION_ROW_SESSION                                                                                       \
-    {REGISTRATION_KEY_SESSION, 0, "session", NULL, "obsolete; use --check or a short --ttl"},
 /* The last rows of a command's option table, including the terminator. */
 #define REGISTRATION_ROWS                                                                                              \
     REGISTER_OPTIONS(REGISTRATION_ROW, REGISTRATION_ROW)                                                               \
-    REGISTRATION_ROW_SESSION                                                                                           \
     {                                                                                                                  \
         0                                                                                                              \
     }

@@ -347,9 +347,7 @@ void client_init(struct client *c, const struct client_options *options)
     c->server_index = 0;
     c->tls = NULL;
     c->options = options;
-    c->feature_level = 0;
     c->is_overloaded = false;
-    c->hello_ms = 0;
     c->wait = (struct client_wait){.deadline_ms = UINT64_MAX, .interrupt_fd = -1};
 }
 
@@ -554,39 +552,16 @@ static int open_any(struct client *c, struct tls *tls, struct err *e)
 static int send_hello(struct client *c, struct err *e)
 {
     struct reply hello;
-    c->feature_level = 0;
-    c->hello_ms = clock_mono_ms();
     int rc = client_call(c, (const char *const[]){"HELLO", "3"}, 2, &hello, e);
     if (rc != 0)
         return rc;
     char server[SERVER_MAX];
     server_at(c->options->server, c->server_index, server);
     rc = hello_check(&hello, server, e);
-    if (rc == 0)
-        c->feature_level = reply_field_number(&hello, "feature_level", 0);
     c->is_overloaded = reply_field_is_true(&hello, "overloaded");
     c->is_server_full = reply_is_error(&hello, "LIMIT");
     reply_fini(&hello);
     return rc;
-}
-
-bool client_may_use(struct client *c, enum feature feature)
-{
-    if (c->fd < 0)
-        return false;
-    if (clock_mono_ms() - c->hello_ms >= CLIENT_FEATURES_MS) {
-        struct err ignored;
-        size_t server_index = c->server_index;
-        (void)send_hello(c, &ignored);
-        c->server_index = server_index; /* After a failure, the next request fails too, and selects the next server. */
-    }
-    return c->feature_level >= feature;
-}
-
-void client_doubt_features(struct client *c)
-{
-    if (c->feature_level < FEATURE_LEVEL_OWN)
-        c->hello_ms -= CLIENT_FEATURES_MS;
 }
 
 /* Authenticates, selects RESP3 for its maps and booleans, and checks the protocol version before any request is

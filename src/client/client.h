@@ -8,15 +8,13 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "client/reply.h"
-#include "model/spec/feature.h"
 
 #define CLIENT_DEFAULT_SERVER "127.0.0.1:5380"
 #define CLIENT_DEFAULT_SOCKET "/run/rollcall/rollcall.sock"
 #define CLIENT_DEFAULT_PORT   "5380"
 #define CLIENT_ARGS_MAX       4096
-#define CLIENT_TOKEN_MAX      1024  /* bytes, with the NUL */
-#define CLIENT_INTERRUPT_MS   250   /* grace period after an interrupt; enough for a healthy server to reply */
-#define CLIENT_FEATURES_MS    10000 /* how long the feature level from HELLO counts as current */
+#define CLIENT_TOKEN_MAX      1024 /* bytes, with the NUL */
+#define CLIENT_INTERRUPT_MS   250  /* grace period after an interrupt; enough for a healthy server to reply */
 
 /* Work that must continue while a request waits. */
 struct client_task {
@@ -60,10 +58,8 @@ struct client {
     struct client_wait wait; /* time limit of the current request */
     bool has_begun_tls;      /* a server has accepted the latest attempt to connect, at least for a handshake */
     struct reply_source source;
-    int64_t feature_level; /* from the latest HELLO */
-    bool is_overloaded;    /* from the same: the server is behind with its clients, and so are its peers */
-    bool is_server_full;   /* from the same: the server has refused the connection with -LIMIT */
-    uint64_t hello_ms;     /* when it was sent, on the monotonic clock */
+    bool is_overloaded;  /* from HELLO or HEARTBEAT: the server is behind with its clients, and so are its peers */
+    bool is_server_full; /* from HELLO: the server has refused the connection with -LIMIT */
 };
 
 /* Initializes an unconnected client, which borrows `options`. */
@@ -84,12 +80,6 @@ void client_choose_server(struct client *c, size_t avoided);
 void client_watch_host(const struct client *c, uint32_t limit_ms);
 /* Closes the connection and makes the next client_open start with the following server. */
 void client_failover(struct client *c);
-/* Returns true if the connected server, and every node of its cluster, knows the feature. Repeats HELLO if the latest
- * one is older than CLIENT_FEATURES_MS, so no reply may be outstanding. If that fails, it returns false and leaves the
- * error to the next request. */
-bool client_may_use(struct client *c, enum feature feature);
-/* Makes the next client_may_use ask again for missing features, because a node that is starting understates them. */
-void client_doubt_features(struct client *c);
 /* Returns the number of comma-separated addresses in the options; at least 1. */
 size_t client_server_count(const struct client *c);
 /* Returns true if each address in the list `servers` is also in `listed`. Both have the form of client_options.server.

@@ -24,8 +24,6 @@ static void plan_renewal(struct lease *l, struct lease_plan *plan)
 {
     if (l->may_be_on_server)
         add(plan, SEND_FAILURES);
-    if (l->has_marked_drain && l->goal == LEASE_SERVED)
-        add(plan, SEND_DRAIN_OFF);
     if (l->has_new_spec || l->goal != l->planned_goal)
         l->is_registered = false;
     if (l->is_registered && l->lease_s > 0) {
@@ -103,7 +101,7 @@ struct lease_plan lease_plan(struct lease *l, bool is_renewal)
 static void forget_registration(struct lease *l)
 {
     l->is_registered = l->may_be_on_server = false;
-    l->is_superseded = l->has_marked_drain = false;
+    l->is_superseded = false;
 }
 
 static enum lease_outcome on_error(struct lease *l, enum lease_request request, const struct reply *reply)
@@ -156,9 +154,6 @@ enum lease_outcome lease_on_reply(struct lease *l, enum lease_request request, c
         return OUTCOME_DONE;
     case SEND_DRAIN:
         return OUTCOME_DRAINED;
-    case SEND_DRAIN_OFF:
-        l->has_marked_drain = false;
-        return OUTCOME_DONE;
     case SEND_DEREGISTER:
     case SEND_DEREGISTER_CRASHED:
         forget_registration(l);

@@ -33,7 +33,6 @@ enum lease_request {
     SEND_FAILURES, /* a REPORT for each check that is critical */
     SEND_REPORTS,  /* a REPORT for each check that has a result */
     SEND_DRAIN,
-    SEND_DRAIN_OFF,
     SEND_DEREGISTER,
     SEND_DEREGISTER_CRASHED,
 };
@@ -68,7 +67,6 @@ struct lease {
 
     /* What is known of the server. A client that has listed its predecessor's instances sets the first three. */
     bool may_be_on_server;
-    bool has_marked_drain;        /* Its SOURCE has SOURCE_STOPPING, so it needs DRAIN OFF. */
     bool names_holder;            /* It is registered with `holder`, which a predecessor's instance may lack. */
     bool is_registered;           /* The server has accepted the spec on this connection. */
     bool is_superseded;           /* Another client has registered the ID. */

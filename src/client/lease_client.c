@@ -47,7 +47,7 @@ static bool probe_ports(struct lease_client *c)
     bool has_changed = false;
     c->probe_ms = UINT64_MAX;
     LIST_FOR_EACH (struct lease, l, &c->leases, link) {
-        if (!c->may_check_ports || !is_judged_by_port(l))
+        if (!is_judged_by_port(l))
             continue;
         enum check_status before = l->port->state.status;
         enum port_event event = l->port->due_ms <= now_ms ? port_check_probe(l->port, &scan, now_ms) : PORT_UNCHANGED;
@@ -64,14 +64,10 @@ static bool probe_ports(struct lease_client *c)
 /* Gives each port a current result, and decides whether its check is registered. */
 static void plan_ports(struct lease_client *c)
 {
-    bool has_ports = false;
-    LIST_FOR_EACH (const struct lease, l, &c->leases, link)
-        has_ports |= is_judged_by_port(l);
-    c->may_check_ports = has_ports && client_may_use(&c->client, FEATURE_PORT_CHECK);
     (void)probe_ports(c);
     LIST_FOR_EACH (struct lease, l, &c->leases, link)
         if (is_judged_by_port(l))
-            port_check_plan(l, c->may_check_ports, clock_mono_ms());
+            port_check_plan(l, clock_mono_ms());
 }
 
 /* ── one round ── */
@@ -84,7 +80,6 @@ static size_t encode(struct lease_client *c, struct lease *l, enum lease_request
     } commands[] = {
         [SEND_RENEW] = {"RENEW", NULL},
         [SEND_DRAIN] = {"DRAIN", NULL},
-        [SEND_DRAIN_OFF] = {"DRAIN", "OFF"},
         [SEND_DEREGISTER] = {"DEREGISTER", NULL},
         [SEND_DEREGISTER_CRASHED] = {"DEREGISTER", "CRASHED"},
     };
@@ -103,7 +98,7 @@ static size_t encode(struct lease_client *c, struct lease *l, enum lease_request
 
     const char *argv[6] = {commands[request].name, l->service, l->id, commands[request].keyword};
     size_t argc = argv[3] != NULL ? 4 : 3;
-    if (l->names_holder && request != SEND_DRAIN_OFF) {
+    if (l->names_holder) {
         argv[argc++] = "HOLDER";
         argv[argc++] = l->holder;
     }
@@ -327,9 +322,6 @@ int lease_client_sync(struct lease_client *c, struct err *e)
     struct lease_round r = {.parent = c};
     uint64_t started_ms = clock_mono_ms();
     bool is_renewal = started_ms >= c->due_ms;
-    bool is_retry = c->backoff.ms != 0 || c->is_outage;
-    if (is_retry)
-        client_doubt_features(&c->client);
     if (is_renewal)
         c->has_refusal = c->is_outage = false;
 
@@ -381,14 +373,8 @@ static const char *served_holder(const struct lease_client *c)
 static int send_heartbeat(struct lease_client *c, const char *holder, struct err *e)
 {
     uint64_t sent_ms = clock_mono_ms();
-    const char *argv[5] = {"HEARTBEAT", holder};
-    size_t argc = 2;
-    if (client_may_use(&c->client, FEATURE_LOAD))
-        argv[argc++] = "WITHLOAD";
-    if (c->machine[0] != '\0' && client_may_use(&c->client, FEATURE_MACHINE)) {
-        argv[argc++] = "MACHINE";
-        argv[argc++] = c->machine;
-    }
+    const char *const argv[] = {"HEARTBEAT", holder, "WITHLOAD", "MACHINE", c->machine};
+    size_t argc = c->machine[0] != '\0' ? 5 : 3;
 
     struct reply reply;
     limit_timeout(c);
@@ -396,12 +382,12 @@ static int send_heartbeat(struct lease_client *c, const char *holder, struct err
     if (rc != 0)
         return rc;
 
-    bool has_load = reply.n == 2;
-    int64_t interval_ms = has_load ? reply.items[0].number : reply.number;
-    if (has_load)
+    if (reply.n == 2) { /* Otherwise it is an error, which the next renewal gets too. */
+        int64_t interval_ms = reply.items[0].number;
+        if (interval_ms > 0)
+            c->heartbeat_ms = sent_ms + (uint64_t)interval_ms;
         c->client.is_overloaded = reply.items[1].number != 0;
-    if (interval_ms > 0)
-        c->heartbeat_ms = sent_ms + (uint64_t)interval_ms;
+    }
     reply_fini(&reply);
     return 0;
 }

@@ -55,15 +55,14 @@ struct lease_client {
     uint64_t patient_until_ms; /* clock_mono_ms at which to give up on an overloaded server */
     uint64_t token_changed_ns; /* the ctime of the token file when it was last read, or 0 */
     uint64_t renew_ms; /* the interval that the shortest lease needs; UINT64_MAX at first, and the user may lower it */
-    uint32_t timeout_ms;  /* the basis of options.timeout_ms; the user may lower it */
-    size_t n_unanswered;  /* servers that have failed to reply since the latest prompt renewal */
-    size_t used_index;    /* the server of the latest successful renewal, or SIZE_MAX */
-    bool has_chosen;      /* client_choose_server has run since then. */
-    bool is_leaving;      /* The server is unavailable, and gets only heartbeats until the next attempt. */
-    bool watches_host;    /* client_watch_host has been called for this connection. */
-    bool has_refusal;     /* The server has refused a request since the latest renewal began. */
-    bool may_check_ports; /* The server of the latest round has FEATURE_PORT_CHECK. */
-    bool is_outage;       /* It has replied with LEASE_OUTAGE since then. */
+    uint32_t timeout_ms; /* the basis of options.timeout_ms; the user may lower it */
+    size_t n_unanswered; /* servers that have failed to reply since the latest prompt renewal */
+    size_t used_index;   /* the server of the latest successful renewal, or SIZE_MAX */
+    bool has_chosen;     /* client_choose_server has run since then. */
+    bool is_leaving;     /* The server is unavailable, and gets only heartbeats until the next attempt. */
+    bool watches_host;   /* client_watch_host has been called for this connection. */
+    bool has_refusal;    /* The server has refused a request since the latest renewal began. */
+    bool is_outage;      /* It has replied with LEASE_OUTAGE since then. */
 };
 
 /* Borrows `callbacks` and `settings`, and copies `options`. Does not connect. */

@@ -1,7 +1,6 @@
 #include "client/own_address.h"
 
 #include <arpa/inet.h>
-#include <linux/if_addr.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -16,57 +15,6 @@ bool own_address_is_local(const char *address)
 {
     struct ip_endpoint at = {.is_v6 = strchr(address, ':') != NULL};
     return inet_pton(at.is_v6 ? AF_INET6 : AF_INET, address, at.address) == 1 && socket_address_is_own(&at);
-}
-
-/* Reads the next temporary address from /proc/net/if_inet6. Returns false at the end. */
-static bool next_temporary(FILE *addresses, char out[IP_ADDRESS_TEXT_MAX])
-{
-    struct ip_endpoint at = {.is_v6 = true};
-    unsigned flags = 0;
-    while ((flags & IFA_F_TEMPORARY) == 0) {
-        for (size_t i = 0; i < sizeof(at.address); i++)
-            if (fscanf(addresses, "%2hhx", &at.address[i]) != 1)
-                return false;
-        if (fscanf(addresses, "%*x %*x %*x %x %*s", &flags) != 1) /* after the interface, prefix length and scope */
-            return false;
-    }
-    ip_endpoint_address(&at, out);
-    return true;
-}
-
-/* An instance without a holder has no client that could move it, so it is no reason for others to stay. */
-static void note_instances(const struct reply *instances, const char *address, struct temporary_use *use)
-{
-    for (size_t i = 0; i < instances->n && !use->is_source; i++) {
-        const char *source = strrchr(reply_field_text(&instances->items[i], "keeper", ""), '@');
-        if (reply_field_text(&instances->items[i], "holder", NULL) == NULL)
-            continue;
-        strcpy(use->address, address);
-        use->is_source = source != NULL && strcmp(source + 1, address) == 0;
-    }
-}
-
-int own_address_find_temporary(struct client *c, struct temporary_use *out, struct err *e)
-{
-    char address[CLIENT_ADDRESS_MAX];
-    *out = (struct temporary_use){.is_source = false};
-    client_local_address(c, address);
-    FILE *addresses = strchr(address, ':') != NULL ? fopen("/proc/net/if_inet6", "re") : NULL;
-    if (addresses == NULL)
-        return 0;
-    int rc = 0;
-    while (rc == 0 && next_temporary(addresses, address)) {
-        struct reply instances;
-        rc = client_call(c, (const char *const[]){"HOST", address}, 2, &instances, e);
-        if (rc != 0)
-            break;
-        note_instances(&instances, address, out);
-        if (reply_is_unavailable(&instances))
-            rc = err_set(e, ERR_UNAVAILABLE, "%s", instances.text);
-        reply_fini(&instances);
-    }
-    fclose(addresses);
-    return rc;
 }
 
 /* Returns false if the program is known not to accept connections at `address`. */
@@ -121,7 +69,7 @@ static int ask_server(struct own_address *a, struct client *c, const char *local
     return 0;
 }
 
-static int follow_connection(struct own_address *a, struct client *c, bool is_registered, struct err *e)
+int own_address_update(struct own_address *a, struct client *c, bool is_registered, struct err *e)
 {
     char local[CLIENT_ADDRESS_MAX], server[CLIENT_ADDRESS_MAX];
     client_local_address(c, local);
@@ -136,25 +84,13 @@ static int follow_connection(struct own_address *a, struct client *c, bool is_re
     return 0;
 }
 
-int own_address_update(struct own_address *a, struct client *c, bool is_registered, struct err *e)
-{
-    int rc = follow_connection(a, c, is_registered, e);
-    if (rc != 0 || is_registered || a->is_server_local)
-        return rc;
-    struct temporary_use use;
-    rc = own_address_find_temporary(c, &use, e);
-    if (use.address[0] != '\0')
-        strcpy(a->text, use.address);
-    return rc;
-}
-
 int own_address_find(struct own_address *a, const struct client_options *o, struct err *e)
 {
     struct client c;
     client_init(&c, o);
     int rc = client_open(&c, e);
     if (rc == 0)
-        rc = follow_connection(a, &c, false, e);
+        rc = own_address_update(a, &c, false, e);
     client_close(&c);
     return rc;
 }

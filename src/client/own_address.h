@@ -15,24 +15,13 @@ struct own_address {
     bool has_warned;      /* The user knows that the program does not listen on the default address. */
 };
 
-/* Clients up to version 2.0 connected from temporary IPv6 addresses (RFC 8981), and registered them. */
-struct temporary_use {
-    char address[IP_ADDRESS_TEXT_MAX]; /* or "" */
-    bool is_source;                    /* Such a client has still connected from it. */
-};
-
 /* Returns true if `address` is an IP address of this host. */
 bool own_address_is_local(const char *address);
-/* Finds a temporary address of this host at which the server has an instance of an agent, `run` or `register --keep`.
- * Sends nothing unless the connection uses IPv6. Returns 0, ERR_UNAVAILABLE, or an error of client_call. */
-int own_address_find_temporary(struct client *c, struct temporary_use *out, struct err *e) MUST_CHECK;
 /* Brings a->text up to date through the open connection `c`. An address that `is_registered` changes only if the
- * server's default has changed, or if this host has lost the address. A new one is the result of
- * own_address_find_temporary, if any, so that IDs and drains outlast an upgrade. Returns 0 or an error, after which the
+ * server's default has changed, or if this host has lost the address. Returns 0 or an error, after which the
  * caller should close the connection. */
 int own_address_update(struct own_address *a, struct client *c, bool is_registered, struct err *e) MUST_CHECK;
-/* Sets a->text through a connection of its own, never to a temporary address. Returns 0, or an error of client_open or
- * client_call. */
+/* Sets a->text through a connection of its own. Returns 0, or an error of client_open or client_call. */
 int own_address_find(struct own_address *a, const struct client_options *o, struct err *e) MUST_CHECK;
 
 #endif

@@ -5,7 +5,7 @@
 
 #define OMISSION_MS 30000
 
-void port_check_plan(struct lease *l, bool is_supported, uint64_t now_ms)
+void port_check_plan(struct lease *l, uint64_t now_ms)
 {
     struct port_check *p = l->port;
     p->was_accepted |= p->is_requested && l->is_registered;
@@ -13,7 +13,7 @@ void port_check_plan(struct lease *l, bool is_supported, uint64_t now_ms)
     if (p->is_requested && !p->was_accepted && l->has_failed)
         p->omitted_until_ms = now_ms + OMISSION_MS;
     bool is_omitted = now_ms < p->omitted_until_ms && p->state.status == CHECK_PASSING;
-    bool is_wanted = is_supported && check_has_results(&p->state) && !is_omitted;
+    bool is_wanted = check_has_results(&p->state) && !is_omitted;
     l->has_new_spec |= is_wanted != p->is_requested;
     p->is_requested = is_wanted;
 }

@@ -8,7 +8,7 @@
 #include "control/health/io/port_check.h"
 
 /* Decides before each round whether l->port is part of the registration, and marks the lease if that has changed. */
-void port_check_plan(struct lease *l, bool is_supported, uint64_t now_ms);
+void port_check_plan(struct lease *l, uint64_t now_ms);
 /* Returns the check for REGISTER, or NULL if there is none. `p` may be NULL. */
 const char *port_check_text(const struct port_check *p);
 /* Appends the REPORT of l->port, if there is one. Returns the number of requests. */

@@ -178,9 +178,6 @@ void cluster_preload_nodes(struct cluster *c, const char *text)
         if (cluster_store_preload_node(c->store, name, address, token, offer) != 0)
             return;
     }
-    unsigned level;
-    if (sscanf(text, " feature_level=%u", &level) == 1)
-        liveness_assume_feature_level(c->membership, level);
 }
 
 void cluster_set_ns_offer(struct cluster *c, const char *offer)

@@ -113,7 +113,7 @@ bool cluster_may_preload(const struct cluster *c);
  * etcd. Returns 0 or ERR_FORMAT. */
 int cluster_preload(struct cluster *c, const struct store_record *saved, uint64_t snapshot_revision) MUST_CHECK;
 /* Appends the lines "NAME ADDRESS TOKEN" and "ns_offer=OFFER" for each recent node, and then "feature_level=N", for a
- * local snapshot. The tokens are secret. */
+ * local snapshot. Only 2.2 reads that level. The tokens are secret. */
 void cluster_save_nodes(const struct cluster *c, struct buf *out);
 uint64_t cluster_saved_nodes_version(const struct cluster *c); /* Grows with each new line, token or offer. */
 /* Assumes until the initial load that the nodes in such a text still run, so that this node can talk to them. Stops at

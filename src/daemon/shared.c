@@ -15,7 +15,7 @@
 #include "control/notify/io/module.h"
 #include "daemon/server.h"
 
-/* Releases up to 2.0 stored the section of a service whose name is no longer valid. It must not make the other settings
+/* Stored settings may have a section for a service that cannot be registered. It must not make the other settings
  * fail, here or in a backup. */
 static bool is_usable(const struct ini_section *s)
 {

@@ -373,7 +373,6 @@ static void run_features(void)
     const struct node_list *list = cluster_nodes(node.cluster);
     struct buf text = {0};
     buf_printf(&text, " level %" PRIu32, nodes_feature_level(list));
-    print_flag(&text, nodes_may_use(list, FEATURE_EVIDENCE), "evidence");
     print_result(&text);
 }
 

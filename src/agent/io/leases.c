@@ -9,7 +9,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "agent/io/old_port_record.h"
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/must.h"
@@ -25,11 +24,6 @@
 #define PROBE_BUDGET_MS  500    /* per round, so that probes cannot delay the other renewals much */
 #define KEEP_DIR         "/run/rollcall-keep/"
 
-struct withholding {   /* See withhold_from_older_server. */
-    bool was_passing;  /* in the latest report that was sent */
-    uint8_t n_reports; /* further passing ones to omit */
-};
-
 struct agent_lease {
     struct map_node node; /* The hash is spec_key. */
     struct lease lease;
@@ -42,13 +36,12 @@ struct agent_lease {
     struct buf refusal;                 /* that error and its remedy, as a line for sd_notify */
     bool is_suspect;                    /* An earlier agent has left it critical or drained. */
     bool is_announced;                  /* Its registration has been logged. */
-    bool owes_stated_id;                /* It was registered without it, for a server of 1.2. */
     bool has_unseen_crash;              /* It has crashed before its registration, which must be made up for. */
     bool has_result[LEASE_REPORTS_MAX]; /* for each check: the server may have a result, which a failure must replace */
-    struct withholding withholding[LEASE_REPORTS_MAX]; /* for each check */
 
     /* For an instance that an earlier agent has left. */
     bool is_container;
+    uint16_t watched_port;             /* That agent has seen a listener there; or 0. */
     uint64_t retain_until_ms;          /* 0 if it is not to be renewed */
     char address[IP_ADDRESS_TEXT_MAX]; /* where it is probed before each renewal */
     char port[sizeof("65535")];
@@ -132,13 +125,16 @@ static void adopt(struct leases *l, const struct reply *listed)
 
     a->lease.may_be_on_server = true;
     a->lease.names_holder = strcmp(holder, a->lease.holder) == 0;
-    a->lease.has_marked_drain = ascii_has_prefix(source, SOURCE_STOPPING);
-    bool is_stopping = a->lease.has_marked_drain || reply_field_is_true(listed, "stopping");
+    bool is_stopping = reply_field_is_true(listed, "stopping");
     a->is_suspect = is_stopping || strcmp(reply_field_text(listed, "state", ""), "critical") == 0;
     bool is_starting = strcmp(reply_field_text(listed, "state", ""), "starting") == 0;
-    if (!is_starting || reply_field_list(listed, "checks")->n != 1)
+    const struct reply *checks = reply_field_list(listed, "checks");
+    if (!is_starting || checks->n != 1)
         assume_results(a);
-    a->is_container = ascii_has_prefix(attribute_source_origin(source), SOURCE_CONTAINER);
+    if (checks->n == 1 && check_is_of_port(reply_field_text(&checks->items[0], "check", "")))
+        a->watched_port = (uint16_t)reply_field_number(listed, "port", 0);
+
+    a->is_container = ascii_has_prefix(source, SOURCE_CONTAINER);
     if (a->is_container && !a->is_suspect)
         start_retention(a, listed);
 }
@@ -243,53 +239,18 @@ static void on_outcome(struct lease_client *c, struct lease *lease, enum lease_o
 static void on_port(struct lease_client *c, struct lease *lease, enum port_event event)
 {
     struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
-    if (event == PORT_LEARNED)
-        old_port_record_sync(&a->port_check, a->node.hash, a->spec);
     port_check_log(&a->port_check, event, a->service, lease->id);
 }
 
 /* ── requests ── */
-
-static void omit_stated_id(struct spec_input *in, const void *unused)
-{
-    in->stated_id = NULL;
-}
 
 static void encode_register(struct lease_client *c, struct lease *lease, struct buf *requests)
 {
     struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
     const char *port_check = port_check_text(lease->port);
     struct instance_spec *spec = port_check != NULL ? spec_with_port_check(a->spec, port_check) : spec_ref(a->spec);
-    struct instance_spec *edited = NULL;
-    a->owes_stated_id =
-        attribute_count(a->spec, ATTRIBUTE_STATED_ID) > 0 && !client_may_use(&c->client, FEATURE_STATED_ID);
-    if (a->owes_stated_id)
-        must(spec_edit(spec, omit_stated_id, NULL, &edited, NULL) == 0);
-
-    spec_request_encode(requests, a->service, edited != NULL ? edited : spec, NULL, lease->holder, false);
-    spec_unref(edited);
+    spec_request_encode(requests, a->service, spec, NULL, lease->holder, false);
     spec_unref(spec);
-}
-
-/* Returns whether to omit a report because a server of 1.2 cannot take the 429 of a tag check. That server takes the
- * tag only from a holder that reports nothing after another has gained it. The first reports after a promotion are
- * therefore omitted too, so that the old holder's agent notices the demotion first. */
-static bool withhold_from_older_server(struct lease_client *c, const struct check_report *report, struct withholding *w)
-{
-    enum { STANDBY_S = 5, PROMOTION_REPORTS = 2 }; /* A holder's shorter 429 is more likely a rate limit. */
-    bool is_inconclusive = report->status == CHECK_WARNING && report->is_provisional;
-    if (is_inconclusive) {
-        bool is_older = !client_may_use(&c->client, FEATURE_EVIDENCE);
-        bool is_standby = !w->was_passing || report->failing_s >= STANDBY_S;
-        w->n_reports = is_older && is_standby ? PROMOTION_REPORTS : 0;
-        return is_older;
-    }
-    if (report->status == CHECK_PASSING && w->n_reports > 0) {
-        w->n_reports--;
-        return true;
-    }
-    w->was_passing = report->status == CHECK_PASSING;
-    return false;
 }
 
 static size_t encode_reports(struct lease_client *c, struct lease *lease, bool only_failures, struct buf *requests)
@@ -300,8 +261,6 @@ static size_t encode_reports(struct lease_client *c, struct lease *lease, bool o
         struct check_report stated = a->item->reports[k].stated;
         if (stated.status == CHECK_NONE || (only_failures && stated.status != CHECK_CRITICAL))
             continue;
-        if (withhold_from_older_server(c, &stated, &a->withholding[k]))
-            continue;
 
         bool has_result = a->has_result[k] || a->item->spec->more->checks[k].initial != CHECK_NONE;
         if (stated.status == CHECK_CRITICAL && a->item->is_starting && !has_result)
@@ -311,8 +270,7 @@ static size_t encode_reports(struct lease_client *c, struct lease *lease, bool o
         char position[sizeof("65535")];
         *decimal_put(position, (uint16_t)(k + 1)) = '\0';
         stated.check = position;
-        if (client_may_use(&c->client, FEATURE_PASSED))
-            stated.passed_age_ms = check_passed_age_ms(a->item->reports[k].passed_ms, clock_mono_ms());
+        stated.passed_age_ms = check_passed_age_ms(a->item->reports[k].passed_ms, clock_mono_ms());
 
         struct report_command command;
         size_t argc = report_command_init(&command, a->service, a->lease.id, &stated);
@@ -335,11 +293,13 @@ static uint64_t hash_reports(const struct manifest_item *item)
     return hash;
 }
 
-/* Judges a new definition by its port, unless it has a check. Every container has one. */
+/* Judges a new definition by its port, unless it has a check. Every container has one. The state directory may not
+ * have what an earlier agent has seen, and a dead daemon must not return to DNS for that reason. */
 static void start_port_check(const struct leases *l, struct agent_lease *a)
 {
     a->lease.port = port_check_define(&a->port_check, a->spec, l->state_path) ? &a->port_check : NULL;
-    old_port_record_sync(&a->port_check, a->node.hash, a->spec);
+    if (a->lease.port != NULL && a->spec->port == a->watched_port)
+        port_check_assume_listener(a->lease.port);
 }
 
 /* Notes what has changed in an instance of the manifest, and returns its goal. */
@@ -407,10 +367,8 @@ static void forget_removed(struct leases *l)
         if (a->has_unseen_crash)
             a->has_unseen_crash = a->item == NULL && manifest_crashes_contain(&l->manifest->crashes, a->node.hash);
         bool is_wanted = a->item != NULL || a->has_unseen_crash;
-        if (!is_wanted && (!a->lease.may_be_on_server || is_refused)) {
-            old_port_record_remove(l->state_path, a->node.hash);
+        if (!is_wanted && (!a->lease.may_be_on_server || is_refused))
             lease_free(l, a);
-        }
     }
 }
 
@@ -424,10 +382,8 @@ static int set_goals(struct lease_client *c, bool is_renewal, struct err *e)
             return rc;
     }
     l->probing_ms = 0;
-    MAP_FOR_EACH (struct agent_lease, a, &l->by_key, node) {
-        a->lease.has_new_spec |= a->owes_stated_id && client_may_use(&c->client, FEATURE_STATED_ID);
+    MAP_FOR_EACH (struct agent_lease, a, &l->by_key, node)
         a->lease.goal = a->item != NULL ? update_wanted(l, a) : goal_of_unwanted(l, a, is_renewal);
-    }
     update_status(l);
     return 0;
 }

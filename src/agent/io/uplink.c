@@ -218,16 +218,13 @@ static int report_host(struct uplink *u, struct err *e)
     u->reported = lookup;
     u->has_reported_invalid_file = has_invalid_file;
     u->report_ms = clock_mono_ms() + HOST_REPORT_INTERVAL_MS;
-    if (!client_may_use(c, FEATURE_HOST_REPORTS))
-        return 0;
 
     char address[NODE_NAME_MAX + 1];
     CSTR_COPY_UNTIL(address, u->facts.own.text, ",");
     const char *const argv[] = {"HOSTINFO",      u->leases.manifest->suffix, u->options.host_name, address,
                                 PACKAGE_VERSION, lookup_state_name(lookup),  "INVALIDFILE"};
-    bool has_flag = has_invalid_file && client_may_use(c, FEATURE_INVALID_FILE);
     struct reply r;
-    int rc = client_call(c, argv, has_flag ? ARRAY_LEN(argv) : ARRAY_LEN(argv) - 1, &r, e);
+    int rc = client_call(c, argv, has_invalid_file ? ARRAY_LEN(argv) : ARRAY_LEN(argv) - 1, &r, e);
     if (rc != 0)
         return rc;
     log_report_reply(u, &r);
@@ -241,7 +238,7 @@ static void withdraw_report(struct uplink *u)
     struct client *c = &u->server->client;
     const char *const argv[] = {"HOSTINFO", u->leases.manifest->suffix, "GONE"};
     struct reply r;
-    if (client_may_use(c, FEATURE_HOST_REPORTS) && client_call(c, argv, ARRAY_LEN(argv), &r, NULL) == 0)
+    if (client_call(c, argv, ARRAY_LEN(argv), &r, NULL) == 0)
         reply_fini(&r);
 }
 

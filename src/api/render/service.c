@@ -70,7 +70,6 @@ void render_service_fields(struct writer *w, const struct render_context *contex
     if (s != NULL && publish_is_withheld(context->publisher, s->folded))
         writer_bool(w, "withheld", true);
     writer_number(w, "revision", s != NULL ? s->revision : 0);
-    writer_number(w, "protection_ms", 0); /* Clients that were generated from the API may require it. */
     write_spillover(w, context->publisher, s);
     write_virtuals(w, context->publisher, name);
     const struct override *o = registry_service_override(context->registry, name);

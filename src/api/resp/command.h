@@ -137,7 +137,6 @@ struct command_call {
     struct event event;
     struct actor proxied_by;       /* storage for event.actor of a PEER request */
     char own_host[KEEPER_MAX + 1]; /* storage for event.id of HOST @ADDRESS */
-    bool has_session_argument;     /* set for EVENT_REGISTER; the caller logs that SESSION has been removed */
     struct dns_name domain;        /* set for COMMAND_FLUSH */
 };
 

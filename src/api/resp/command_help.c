@@ -153,7 +153,6 @@ static void write_docs(struct writer *w, const struct command *cmd)
     writer_key(w, lower_name(cmd, name));
     writer_open_map(w, NULL);
     writer_text(w, "summary", cmd->help);
-    writer_text(w, "since", "1.0.0");
     writer_text(w, "group", "generic");
     writer_close_map(w);
 }

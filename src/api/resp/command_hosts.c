@@ -12,13 +12,6 @@ static struct reporter reporter_of(const struct command_call *call)
         .token = access_name(&call->client->access), .host = command_client_host(call), .holder = call->argv[1].text};
 }
 
-void command_expect_report(const struct command_call *call)
-{
-    const struct reporter from = reporter_of(call);
-    if (call->server->host_reports != NULL && access_may_write_some(&call->client->access))
-        host_reports_expect(call->server->host_reports, &from);
-}
-
 /* HOSTINFO <holder> <name> <address> <version> <resolver> [INVALIDFILE] | <holder> GONE: replies at once, with the
  * address of another host that has the name, or with null. */
 enum command_outcome command_hostinfo(struct command_call *call)

@@ -28,7 +28,6 @@ command_handler command_ping, command_echo, command_auth, command_hello, command
 command_handler command_node, command_peer, command_forget;
 /* command_hosts.c */
 command_handler command_hostinfo, command_hosts;
-void command_expect_report(const struct command_call *call); /* for AGENT; see host_reports_expect */
 /* command_notify.c */
 command_handler command_notify;
 /* command_shared.c */

@@ -62,14 +62,8 @@ static bool register_parse(struct command_call *call, struct register_args *args
 {
     const struct attribute_lists lists = {args->tags, args->checks, args->meta, args->ports, args->region_addresses};
 
-    call->has_session_argument = false;
     for (size_t i = 4; i < call->argc;) {
         enum attribute_id id = find_option(&call->argv[i]);
-        if (id == N_REGISTER_OPTIONS && command_is(&call->argv[i], "SESSION")) {
-            call->has_session_argument = true;
-            i++;
-            continue;
-        }
         if (id == N_REGISTER_OPTIONS || attribute_table[id].is_internal) {
             (void)reply_unknown_option(call, i);
             return false;
@@ -107,11 +101,6 @@ static bool parse_lease(struct command_call *call, struct register_args *args)
                            args->in.ttl);
         return false;
     }
-    /* With SESSION, a client expects even a permanent instance to end with it. A lease does that, but would remove the
-     * working instance of a client that does not renew. RENEW_TIMEOUT shows that it does. */
-    if (ms == 0 && call->has_session_argument && args->in.renew_timeout != NULL)
-        ms = o->lease_default_ms;
-
     if (ms == 0 && !o->allow_permanent) {
         (void)command_fail(call, ERR_BADARG, "TTL 0 (permanent) needs allow_permanent in the server's configuration");
         return false;
@@ -145,7 +134,7 @@ static const char *own_host(const struct command_call *call, char out[KEEPER_MAX
 /* Returns the attribute KEEPER, or NULL unless a client that keeps renewing leaves its lease to the server. */
 static const char *keeper_of(const struct command_call *call, const struct spec_input *in, char out[KEEPER_MAX + 1])
 {
-    bool has_chosen_lease = in->ttl != NULL || call->has_session_argument || in->lease_ms == 0;
+    bool has_chosen_lease = in->ttl != NULL || in->lease_ms == 0;
     if (in->holder == NULL || has_chosen_lease)
         return NULL;
     return own_host(call, out);
@@ -384,7 +373,6 @@ enum command_outcome command_agent(struct command_call *call)
 
     if (instance_id_check(call->argv[1].text, &e) != 0)
         return command_fail_err(call, &e);
-    command_expect_report(call);
     return command_start_listing(call, listing_of_agent(&context, call->argv[1].text));
 }
 
@@ -456,7 +444,7 @@ enum command_outcome command_host(struct command_call *call)
 
     bool is_own_machine =
         stands_for_own_host(call->argv[1].text) && !registry_host_is_shared(call->server->registry, host, machine);
-    if (!is_own_machine || !nodes_may_use(command_nodes_of(call), FEATURE_MACHINE))
+    if (!is_own_machine)
         machine = 0;
 
     call->event = (struct event){

@@ -12,8 +12,7 @@
 
 #define PEER_TOKEN_MAX 33 /* 32 hexadecimal digits and a NUL */
 
-/* The last argument of a health message is the evidence after this prefix, or else "error". Any other word could make
- * a node of 1.2 take a failed instance for a slow one. */
+/* The last argument of a health message is the evidence after this prefix, or else "error". */
 #define PEER_EVIDENCE_PREFIX "evidence="
 
 /* A node's identity and address, as stored under its key in etcd. */

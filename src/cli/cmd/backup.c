@@ -34,25 +34,6 @@ const struct arg_row backup_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
-/* Replaces each byte that is not valid UTF-8 with '?', in place, if the reason would otherwise be too long for
- * `restore` of 2.0. That takes such a byte for a character of three bytes, and would reject the whole file. */
-static void fit_reason(char *reason)
-{
-    char replaced[OVERRIDE_REASON_MAX + 1];
-    size_t len = strlen(strcpy(replaced, reason));
-    size_t n_invalid = 0;
-    for (size_t at = 0, n; at < len; at += n) {
-        n = utf8_char_len((const uint8_t *)reason + at, len - at);
-        if (n == 0) {
-            replaced[at] = '?';
-            n_invalid++;
-            n = 1;
-        }
-    }
-    if (len + 2 * n_invalid > OVERRIDE_REASON_MAX)
-        strcpy(reason, replaced);
-}
-
 static void write_override(struct override o, struct buf *out)
 {
     struct json j = json_begin(out, false);
@@ -62,7 +43,6 @@ static void write_override(struct override o, struct buf *out)
     writer_open_map(&w, NULL);
     override_write_fields(&w, &o);
     if (has_reason) {
-        fit_reason(o.reason);
         buf_puts(out, ",\"reason\":");
         buf_json_bytes(out, o.reason);
     }

@@ -170,23 +170,6 @@ static int parse_options(struct cli *cli, struct args *a, struct drain_request *
 
 /* ── requests ── */
 
-/* Finds the TOKEN@HOST of --self at a server that cannot list "@ADDRESS". Such a server names it when it rejects an
- * address that is not the client's. */
-static int ask_own_host(struct cli *cli, char out[ADDRESS_TEXT_MAX])
-{
-    static const char advice[] = "use --host ";
-    struct reply r;
-    int status = cli_request_unchecked(cli, (const char *const[]){"HOST", "@unknown", "OFF"}, 3, &r);
-    if (status != CLI_OK)
-        return status;
-    const char *found = r.type == REPLY_ERROR ? strstr(r.text, advice) : NULL;
-    if (found == NULL)
-        return cli_check("HOST", REPLY_ERROR, &r);
-    snprintf(out, ADDRESS_TEXT_MAX, "%s", found + strlen(advice));
-    reply_fini(&r);
-    return CLI_OK;
-}
-
 /* Completes request->scope, so that it selects what the drain will. */
 static int find_targets(struct cli *cli, struct drain_request *request)
 {
@@ -201,7 +184,6 @@ static int find_targets(struct cli *cli, struct drain_request *request)
     char server[CLIENT_ADDRESS_MAX], own[CLIENT_ADDRESS_MAX];
     client_server_address(&c, server);
     client_local_address(&c, own);
-    bool can_list = client_may_use(&c, FEATURE_OWN_LISTING);
     client_close(&c);
     scope->is_server_here = own_address_is_local(server);
 
@@ -211,7 +193,7 @@ static int find_targets(struct cli *cli, struct drain_request *request)
         return CLI_OK;
     scope->host.n = 1;
     snprintf(scope->host.items[0], sizeof(scope->host.items[0]), "@%s", own);
-    return can_list ? CLI_OK : ask_own_host(cli, scope->host.items[0]);
+    return CLI_OK;
 }
 
 static bool is_accounted_for(const struct disruption_scope *scope, const struct disruption *d, const char *service,
@@ -333,21 +315,15 @@ static int drain_self(struct cli *cli, const struct drain_request *request, stru
         return status;
 
     client_local_address(&c, host + 1);
+    client_close(&c);
+
     machine_identify(machine);
-    if (!request->is_off && machine[0] != '\0' && client_may_use(&c, FEATURE_MACHINE)) {
+    if (!request->is_off && machine[0] != '\0') {
         argv[argc++] = "MACHINE";
         argv[argc++] = machine;
     }
-    struct temporary_use use;
-    bool is_partial = own_address_find_temporary(&c, &use, NULL) == 0 && use.is_source;
-    client_close(&c);
 
     status = cli_request(cli, argv, argc, REPLY_NUMBER, out);
-    if (status == CLI_OK && is_partial)
-        return cli_fail(CLI_REFUSED,
-                        "this has not covered a client of 2.0 that connects from the temporary address %s; restart "
-                        "that client, or use --host %s",
-                        use.address, use.address);
     if (status == CLI_OK && out->number == 0)
         cli_fail(CLI_OK, "warning: this host %s with this token",
                  request->is_off ? "was not drained" : "has no instances");
@@ -502,8 +478,7 @@ static int await_services(struct cli *cli, const struct drain_request *request, 
 
     buf_fini(&announced);
     if (status == CLI_OK && d->unproven.len > 0)
-        cli_fail(CLI_OK, "relying on the grade of %s (no check, a TTL check, rare probes, or release 2.0)",
-                 buf_cstr(&d->unproven));
+        cli_fail(CLI_OK, "relying on the grade of %s (no check, a TTL check, or rare probes)", buf_cstr(&d->unproven));
     return status;
 }
 

@@ -6,7 +6,7 @@
 #define INSTANCE_DETAILS                                                                                               \
     "In place of ID, give an address as `ls` or `pick` prints it. SERVICE is optional if the rest is unique.\n"
 /* The server normally sets these attributes itself. */
-#define REGISTRATION_INTERNAL "author node bound client own-address host-name host-address stated-id session"
+#define REGISTRATION_INTERNAL "author node bound client own-address host-name host-address stated-id"
 
 const struct cli_command cli_commands[] = {
     {

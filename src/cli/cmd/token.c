@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include "base/duration.h"
-#include "base/io/backoff.h"
 #include "base/text/cstr.h"
 #include "model/access/access.h"
 #include "cli/cmd/table.h"
@@ -12,9 +11,6 @@
 #include "client/cmdline/screen.h"
 #include "client/cmdline/synonyms.h"
 #include "cli/token/token.h"
-
-#define SETTLE_MS        1500 /* far longer than a client takes from reading a token to writing it */
-#define GRANT_ROUNDS_MAX 30
 
 enum { KEY_OUTPUT = 1, KEY_REPLACE, KEY_YES, KEY_FILE, KEY_PURGE };
 
@@ -243,100 +239,46 @@ static int create(struct cli *cli, const struct args *a, struct token_args *args
 
 /* ── grant ── */
 
-/* The token that a grant is about, as the server has it at one moment. */
-struct grantee {
-    char hash[TOKEN_HASH_LEN + 1];
-    char rights[TOKEN_RIGHTS_MAX + 1];
-    int64_t time_us;
-};
-
-static int fetch_grantee(struct cli *cli, const char *name, const char *right, struct grantee *out)
+/* Copies the rights of a valid stored token to `out`, or says why `right` cannot be granted to it. */
+static int fetch_rights(struct cli *cli, const char *name, const char *right, char out[TOKEN_RIGHTS_MAX + 1])
 {
     struct reply tokens;
     cli_fetch_optional(cli, "TOKEN", "CLIENTS", &tokens); /* Unlike LIST, it makes a node catch up with the others. */
     reply_fini(&tokens);
-    int status = cli_request(cli, (const char *const[]){"TOKEN", "LIST", "HASHES"}, 3, REPLY_LIST, &tokens);
+    int status = fetch_list(cli, &tokens);
     if (status != CLI_OK)
         return status;
 
     const struct name_facts facts = facts_about(name, &tokens);
-    if (facts.is_configured) {
+    if (facts.is_configured)
         status = cli_fail(CLI_REFUSED, "\"%s\" is in the server's token file; add %s there and reload", name, right);
-    } else if (facts.stored == NULL || reply_field_is_true(facts.stored, "revoked")) {
+    else if (facts.stored == NULL || reply_field_is_true(facts.stored, "revoked"))
         status = cli_fail(CLI_REFUSED, "no valid token \"%s\"; `rollcall token list` shows the names", name);
-    } else {
-        CSTR_COPY(out->hash, reply_field_text(facts.stored, "hash", ""));
-        CSTR_COPY(out->rights, reply_field_text(facts.stored, "rights", ""));
-        out->time_us = reply_field_number(facts.stored, "time_us", 0);
-    }
+    else
+        snprintf(out, TOKEN_RIGHTS_MAX + 1, "%s", reply_field_text(facts.stored, "rights", ""));
     reply_fini(&tokens);
     return status;
 }
 
-static int grant_at_server(struct cli *cli, const char *name, const char *right, struct grantee *t)
+static int grant(struct cli *cli, const char *name, const char *right)
 {
+    if (right[0] == '\0' || strpbrk(right, " \t") != NULL)
+        return cli_usage(cli, "invalid right \"%s\": expected one word, such as write=db", right);
+
+    char rights[TOKEN_RIGHTS_MAX + 1];
+    int status = fetch_rights(cli, name, right, rights);
+    if (status != CLI_OK)
+        return status;
+
     struct reply reply;
     cli->retries = true; /* The server refuses a request that another has overtaken. */
-    int status = cli_request(cli, (const char *const[]){"TOKEN", "GRANT", name, right}, 4, REPLY_TEXT, &reply);
+    status = cli_request(cli, (const char *const[]){"TOKEN", "GRANT", name, right}, 4, REPLY_TEXT, &reply);
     if (status != CLI_OK)
         return status;
     reply_fini(&reply);
-    return fetch_grantee(cli, name, right, t);
-}
 
-/* Stores the token again with the same secret and these rights. The server refuses that if the secret has been ended
- * meanwhile. An unavailable server is no error, because the caller reads the token again. */
-static int replace_rights(struct cli *cli, const char *name, const struct grantee *t, const char *rights)
-{
-    struct reply reply;
-    int status =
-        cli_request_unchecked(cli, (const char *const[]){"TOKEN", "REPLACE", name, t->hash, rights}, 5, &reply);
-    if (status != CLI_OK)
-        return status;
-    if (!reply_is_unavailable(&reply))
-        status = cli_check("TOKEN", REPLY_TEXT, &reply);
-    if (status == CLI_OK)
-        reply_fini(&reply);
-    return status;
-}
-
-/* Without TOKEN GRANT, a client that has read the token before our write can undo it. The right therefore counts only
- * once the token has kept it for about SETTLE_MS without any change. */
-static int grant_by_replacing(struct cli *cli, const char *name, const char *right, struct grantee *t)
-{
-    struct backoff jitter = backoff_new();
-    for (int round = 0; round < GRANT_ROUNDS_MAX; round++) {
-        struct buf rights = {0};
-        token_rights_add(t->rights, strlen(t->rights), right, &rights);
-        bool has_right = strcmp(buf_cstr(&rights), t->rights) == 0;
-        int status = has_right ? CLI_OK : replace_rights(cli, name, t, buf_cstr(&rights));
-        buf_fini(&rights);
-        if (status != CLI_OK)
-            return status;
-        int64_t before_us = t->time_us;
-        (void)poll(NULL, 0, (int)backoff_jitter(&jitter.rng, SETTLE_MS));
-        status = fetch_grantee(cli, name, right, t);
-        if (status != CLI_OK || (has_right && t->time_us == before_us))
-            return status;
-    }
-    return cli_fail(CLI_REFUSED, "cannot confirm that \"%s\" has the right %s; try again", name, right);
-}
-
-static int grant(struct cli *cli, const char *name, const char *right)
-{
-    struct client c;
-    struct grantee t;
-    if (right[0] == '\0' || strpbrk(right, " \t") != NULL)
-        return cli_usage(cli, "invalid right \"%s\": expected one word, such as write=db", right);
-    int status = cli_open(cli, &c);
-    if (status != CLI_OK)
-        return status;
-    bool has_command = client_may_use(&c, FEATURE_GRANT);
-    client_close(&c);
-    status = fetch_grantee(cli, name, right, &t);
-    if (status == CLI_OK)
-        status = has_command ? grant_at_server(cli, name, right, &t) : grant_by_replacing(cli, name, right, &t);
-    return status == CLI_OK ? cli_fail(CLI_OK, "%s now has the rights %s", name, t.rights) : status;
+    status = fetch_rights(cli, name, right, rights);
+    return status == CLI_OK ? cli_fail(CLI_OK, "%s now has the rights %s", name, rights) : status;
 }
 
 /* ── the command line ── */

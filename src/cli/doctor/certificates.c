@@ -36,7 +36,7 @@ static bool expires_before_ca(const struct doctor *d, const char *node)
     return has_info && own[0] != '\0' && strcmp(own, ca) < 0;
 }
 
-/* Before release 2.2, `rollcall cluster` issued certificates for three years. */
+/* Warns of certificates that end before the CA, because a renewal makes them last as long. */
 static void check_lifetimes(struct doctor *d, const char *own_name)
 {
     char node[DOCTOR_LISTEN_MAX], name[INFO_ITEM_TEXT_MAX];

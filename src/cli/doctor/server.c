@@ -316,7 +316,7 @@ static bool advise_renewal(struct doctor *d, const char *error)
  * checks can continue. If there is one, it becomes d->address and the finding is a warning instead of an error. */
 static void report_unreachable(struct doctor *d, const struct err *e)
 {
-    if (advise_renewal(d, e->text) || e->code == ERR_LIMIT) {
+    if (advise_renewal(d, e->text) || e->code == ERR_LIMIT || e->code == ERR_FORMAT) {
         doctor_report(d, DOCTOR_ERROR, "%s", e->text);
     } else if (e->code == ERR_UNAVAILABLE) {
         buf_puts(&d->advice, ETCD_ADVICE LOSS_ADVICE);

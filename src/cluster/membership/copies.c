@@ -72,13 +72,10 @@ void copies_update_feature_level(struct membership *m)
     const struct key_copy *named = find_copy(m, m->older_node);
     if (named != NULL && named->feature_level < FEATURE_LEVEL_OWN)
         return;
-    if (level < FEATURE_LEVEL_OLDEST)
+    if (oldest != NULL)
         context_log(m->ctx, LOG_LEVEL_WARN, "features_limited", oldest,
                     "a node older than " FEATURE_RELEASE_OLDEST
-                    " gives wrong answers beside this one; upgrade it, or stop and forget it");
-    else if (oldest != NULL)
-        context_log(m->ctx, LOG_LEVEL_WARN, "features_limited", oldest,
-                    "some features stay off until all nodes of older releases are upgraded or forgotten");
+                    " may give wrong answers beside this one; upgrade it, or stop and forget it");
     else if (m->older_node[0] != '\0')
         context_log(m->ctx, LOG_LEVEL_INFO, "features_enabled", "", "no node runs an older release any more");
     CSTR_COPY(m->older_node, cstr_or_empty(oldest));

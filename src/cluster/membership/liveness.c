@@ -79,11 +79,6 @@ void liveness_init(struct membership *m)
     m->node_list.is_one_host = strcmp(self->host, "127.0.0.1") == 0 || strcmp(self->host, "::1") == 0;
 }
 
-void liveness_assume_feature_level(struct membership *m, uint32_t level)
-{
-    m->node_list.feature_level = MIN(level, (uint32_t)FEATURE_LEVEL_OWN);
-}
-
 const struct node_list *liveness_node_list(const struct membership *m)
 {
     return &m->node_list;

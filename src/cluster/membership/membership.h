@@ -200,8 +200,6 @@ struct replica_progress {
  * raises the version of the node list, and updates its revision once the registry has caught up. */
 void liveness_begin(struct membership *m, struct replica_progress replica);
 const struct node_list *liveness_node_list(const struct membership *m);
-/* Sets the common feature level from a local snapshot. It lasts until the initial load. */
-void liveness_assume_feature_level(struct membership *m, uint32_t level);
 /* Restarts the grace period after which a node without a session counts as down. */
 void node_restart_grace(struct node *n);
 

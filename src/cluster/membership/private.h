@@ -17,7 +17,7 @@ struct node_value {
     uint64_t incarnation;
     uint64_t staleness_ms; /* See timing_announcement. */
     uint64_t feature_level;
-    uint64_t oldest_level; /* Its FEATURE_LEVEL_OLDEST, or 0 for a release 1.x. */
+    uint64_t oldest_level; /* Its FEATURE_LEVEL_OLDEST. */
     uint64_t clock_ahead_s, clock_behind_s;
     uint64_t reads_consul;
 };

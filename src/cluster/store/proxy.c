@@ -62,9 +62,7 @@ static void send_request(struct cluster_store *s, const struct store_op *op, con
 {
     struct peers *peers = s->ctx->deps.peers;
     const struct peer_address to = {.node = owner->name, .address = owner->address, .token = owner->token};
-    struct proxy_request q = {.service = op->service, .id = op->id, .report = op->report, .actor = op->actor};
-    if (!nodes_may_use(liveness_node_list(s->membership), FEATURE_PASSED))
-        q.report.passed_age_ms = 0;
+    const struct proxy_request q = {.service = op->service, .id = op->id, .report = op->report, .actor = op->actor};
     list_push(&s->proxied, &i->link);
     s->counts.proxied++;
     peers->vtable->request(peers, &to, &q, PEER_REPLY_MS, on_reply, i);

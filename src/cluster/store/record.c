@@ -154,7 +154,7 @@ static bool find_state(const char *name, uint8_t *out)
     return false;
 }
 
-/* Reads the finding. It overrules a state that contradicts it, which 1.2 has stored for nodes without grades. */
+/* Reads the finding. It overrules a stored state that contradicts it. */
 static void read_finding(const char *name, struct record *out)
 {
     enum finding finding = finding_parse(name);

@@ -4,7 +4,7 @@
  *
  *     TOKEN NAME ADDRESS VERSION LOOKUP FAULT_S CONFLICT_S PRESENT_UNTIL_S HAS_INVALID_FILE
  *
- * Release 2.1 ignores the last field, and omits it.
+ * The last field may be absent.
  * It names no node and no time of hearing, so neither a repetition nor a move to another node changes it. */
 #include "control/notify/host_reports.h"
 
@@ -61,7 +61,6 @@ struct report_record {
     uint64_t client_key;       /* of its host_client */
     uint64_t present_until_ms; /* by this node's last evidence */
     uint64_t departure_ms;
-    uint64_t expected_ms; /* when it is deleted for want of a report, or UINT64_MAX */
 };
 
 struct host_reports {
@@ -155,7 +154,6 @@ static void record_set(struct host_reports *all, struct report_record *h, const 
     snprintf(keeper, sizeof(keeper), "%s@%s", saved->token, h->host);
     h->client_key = registry_client_key(all->deps.registry, keeper, h->holder);
     h->departure_ms = now_ms(all) + DEPARTED_MS;
-    h->expected_ms = UINT64_MAX;
 }
 
 static void record_free(struct host_reports *all, struct report_record *h)
@@ -184,7 +182,7 @@ static bool has_renewed_instances(const struct host_reports *all, const struct r
 static bool is_present(const struct host_reports *all, const struct report_record *h)
 {
     const struct stored_token *token = registry_token(all->deps.registry, h->saved.token);
-    if ((token != NULL && token->is_revoked) || !nodes_may_use(all->deps.nodes, FEATURE_HOST_REPORTS))
+    if (token != NULL && token->is_revoked)
         return false;
     return now_ms(all) < h->present_until_ms || now_s(all) < h->saved.present_until_s || has_renewed_instances(all, h);
 }
@@ -365,13 +363,6 @@ void host_reports_remove(struct host_reports *all, const struct reporter *from)
         list_push(&all->unsaved, &h->unsaved);
 }
 
-void host_reports_expect(struct host_reports *all, const struct reporter *from)
-{
-    struct report_record *h = record_of(all, from);
-    if (h != NULL)
-        h->expected_ms = clock_earlier(h->expected_ms, now_ms(all) + ABSENT_MS);
-}
-
 /* ── alerts ── */
 
 static bool has_alert(const struct host_reports *all, const char *subject)
@@ -532,9 +523,7 @@ static void judge(struct host_reports *all, bool is_leader)
     MAP_FOR_EACH_SAFE (struct report_record, h, &all->records, node) {
         if (has_renewed_instances(all, h))
             note_presence(all, h);
-        if (now_ms(all) >= h->expected_ms) {
-            delete_record(all, h);
-        } else if (may_be_present(all, h)) {
+        if (may_be_present(all, h)) {
             count_lookup(all, h, &counts);
             judge_name(all, h);
         } else if (is_leader && now_ms(all) >= h->departure_ms && !is_drained(all, h)) {
@@ -576,30 +565,6 @@ uint64_t host_reports_next_ms(const struct host_reports *all)
 
 /* ── listing ── */
 
-/* Visits a client of the registry if it is an agent without a report. Only agents state a HOST_NAME. */
-static void visit_older_agent(const struct host_reports *all, const struct host_client *client, listed_host_fn *visit,
-                              void *arg)
-{
-    char token[KEEPER_MAX + 1];
-    if (list_is_empty(&client->instances))
-        return;
-    const struct instance_spec *spec =
-        CONTAINER_OF(client->instances.next, struct kept_instance, in_client)->instance->spec;
-    const char *address = attribute_text(spec, ATTRIBUTE_HOST_ADDRESS);
-    struct listed_host host = {.from = {spec_keeper_token(spec, token), client->host->address,
-                                        cstr_or_empty(attribute_text(spec, ATTRIBUTE_HOLDER))},
-                               .report = {.name = attribute_text(spec, ATTRIBUTE_HOST_NAME),
-                                          .address = address != NULL ? address : client->host->address}};
-    if (host.report.name == NULL)
-        return;
-    if (nodes_may_use(all->deps.nodes, FEATURE_HOST_REPORTS)) {
-        if (record_of(all, &host.from) != NULL)
-            return;
-        host.report.version = "<2.1";
-    }
-    visit(arg, &host);
-}
-
 void host_reports_each(const struct host_reports *all, listed_host_fn *visit, void *arg)
 {
     MAP_FOR_EACH (const struct report_record, h, &all->records, node) {
@@ -611,6 +576,4 @@ void host_reports_each(const struct host_reports *all, listed_host_fn *visit, vo
                                          .name_holder = name_holder_of(all, h)};
         visit(arg, &host);
     }
-    for (const struct host_client *c = NULL; (c = registry_next_client(all->deps.registry, c)) != NULL;)
-        visit_older_agent(all, c, visit, arg);
 }

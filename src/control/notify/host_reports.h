@@ -55,8 +55,6 @@ int host_reports_put(struct host_reports *all, const struct reporter *from, cons
 /* Deletes the report of an agent that has stopped on purpose, if there is one. That of a drained host only loses its
  * faults. */
 void host_reports_remove(struct host_reports *all, const struct reporter *from);
-/* Notes that an agent has started. Its report is deleted unless it sends another, which a release before 2.1 cannot. */
-void host_reports_expect(struct host_reports *all, const struct reporter *from);
 /* Applies a saved value, or a deletion if `len` is 0. Ignores an invalid one. `key` lacks HOST_REPORT_KEY. */
 void host_reports_load(struct host_reports *all, const char *key, const char *value, size_t len);
 
@@ -66,12 +64,11 @@ uint64_t host_reports_next_ms(const struct host_reports *all); /* monotonic time
 
 struct listed_host {
     struct reporter from;
-    /* Without a report, `version` is "<2.1". It is NULL while a node is that old, because no agent reports then. */
     struct host_report report;
     const char *name_holder; /* The address of another host that has this one's name, or NULL. */
 };
 typedef void listed_host_fn(void *arg, const struct listed_host *host);
-/* Calls `visit`, in no order, for each agent that is present and has reported or has instances, and for each drained
+/* Calls `visit`, in no order, for each agent that is present and has reported, and for each drained
  * host that has reported. */
 void host_reports_each(const struct host_reports *all, listed_host_fn *visit, void *arg);
 

@@ -178,7 +178,7 @@ static void describe_crash(const struct instance_spec *spec, uint32_t n_crashes,
     const char *origin = "";
     const char *separator = "";
     if (source != NULL) {
-        origin = attribute_source_origin(source);
+        origin = source;
         separator = ", ";
     }
     if (n_crashes < CRASH_LOOP_CRASHES)

@@ -101,7 +101,7 @@ uint64_t notify_next_ms(const struct notify *n);
 enum silence_storage {
     SILENCE_UNSAVED, /* Its setting has not been committed. */
     SILENCE_SAVED,
-    SILENCE_IN_KV, /* A release 1.x has saved it as key-value state. */
+    SILENCE_IN_KV, /* It was loaded from the key-value state, and has no setting. */
 };
 
 struct notify_silence {

@@ -2,7 +2,7 @@
  * "AUTHOR UNTIL NOTE", or "AUTHOR UNTIL:TOKEN NOTE" if a token without admin rights has created it. An operator needs
  * silences during an outage, so a request applies on this node before its write, and even if that fails.
  *
- * A store of release 1.x can have the same value, without the author, as key-value state. Such a silence is loaded,
+ * A store can also have the same value, without the author, as key-value state. Such a silence is loaded,
  * and deleted there when it ends or is replaced. A setting takes precedence. */
 #include <fnmatch.h>
 #include <inttypes.h>

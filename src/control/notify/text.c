@@ -64,8 +64,8 @@ static const struct phrase *phrase_of(const struct alert_event *event)
 static const char *subject_name(const struct alert_event *event)
 {
     const char *source = event->spec != NULL ? attribute_text(event->spec, ATTRIBUTE_SOURCE) : NULL;
-    if (source != NULL && ascii_has_prefix(attribute_source_origin(source), SOURCE_CONTAINER))
-        return attribute_source_origin(source);
+    if (source != NULL && ascii_has_prefix(source, SOURCE_CONTAINER))
+        return source;
     return event->subject;
 }
 

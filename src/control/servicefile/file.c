@@ -134,8 +134,6 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
     if (def->lease.ms > UINT32_MAX)
         return decoder_error(d, &def->lease.pos, "expected a duration up to 24h");
 
-    if (d->is_backup)
-        backup_fit_text(d, def);
     definition_input(d, def, &in);
 
     if (r->options->states_ids && in.stated_id == NULL)

@@ -39,7 +39,7 @@ struct access_token {
     enum token_source source;
     char *rights; /* owned; the words, separated by single spaces */
     bool is_admin;
-    bool always_had_credentials; /* The secret is from release 1.2 or later, as the token's author shows. */
+    bool always_had_credentials; /* The token has an author, so all its registrations have a credential. */
     struct quota quota;
     struct pattern *patterns;
     size_t n;

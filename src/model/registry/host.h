@@ -79,8 +79,6 @@ uint64_t registry_client_key(const struct registry *r, const char *keeper, const
 /* These return NULL if there is no such record. */
 struct host_client *registry_client(const struct registry *r, uint64_t key);
 struct client_host *registry_host(const struct registry *r, const char *address);
-/* Iterates over all clients, starting with NULL. */
-const struct host_client *registry_next_client(const struct registry *r, const struct host_client *after);
 /* Notes a connection from the address, even one that has yet to authenticate. */
 void registry_note_connection(struct registry *r, const char *address);
 

@@ -313,7 +313,7 @@ static inline bool instance_keeps_drain(const struct instance *i)
 /* Returns when the instance is removed unless it is renewed, or UINT64_MAX for never. */
 static inline uint64_t instance_end_ms(const struct instance *i)
 {
-    /* A store of 1.x can have a permanent instance that is lost, and no lease would end it. */
+    /* No lease would end a permanent instance that was stored as lost. */
     if (i->verdict.state == STATE_LOST && i->spec->lease_ms == 0)
         return 0;
     if (i->deadline_ms == UINT64_MAX)

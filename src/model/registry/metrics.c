@@ -11,12 +11,6 @@ static void emit_revision(const void *registry, struct metric_sink *sink)
     metric_field(sink, "", "%" PRIu64, registry_revision(registry));
 }
 
-static void emit_zero(const void *registry, struct metric_sink *sink)
-{
-    metric_field(sink, "", "0");
-    metric_sample(sink, 0, NULL);
-}
-
 static void emit_states(const void *registry, struct metric_sink *sink)
 {
     const struct registry *r = registry;
@@ -103,9 +97,6 @@ static const struct metric rows[] = {
     {"store_failures_total", "rollcall_store_failures_total", "Failed store writes.", AT(counts.store_failures)},
     {"flap_suppressions_total", "rollcall_flap_suppressions_total", "Times a flapping instance was suppressed.",
      AT(counts.suppressions)},
-    {"services_protected", "rollcall_services_protected", "Always 0. It remains for programs that read it.",
-     .emit = emit_zero},
-    {"protections_total", NULL, "Always 0. It remains for programs that read it.", .emit = emit_zero},
     {"quiet_changes_total", NULL, "Changes that WATCH omits: options, zones, resolved addresses.",
      AT(counts.quiet_changes)},
 };

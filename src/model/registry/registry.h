@@ -171,9 +171,8 @@ void registry_set_host(struct registry *r, const char *node, const struct buf *a
  * registry itself counts only for the name of each service. */
 typedef bool registry_names_fn(const void *arg, const struct instance *i);
 void registry_set_names(struct registry *r, registry_names_fn *fn, const void *arg);
-/* Sets the nodes of the cluster, whose feature level limits what is stored. The list is borrowed, and may be NULL. */
+/* Sets the nodes of the cluster. The list is borrowed, and may be NULL. */
 void registry_set_nodes(struct registry *r, const struct node_list *nodes);
-bool registry_may_use(const struct registry *r, enum feature feature); /* See nodes_may_use. */
 
 /* Processes one event and appends its effects to `out`, which the caller clears. Each event with a nonzero request ID
  * gets exactly one EFFECT_REPLY; an invalid request gets an error reply. */

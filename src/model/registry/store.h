@@ -92,19 +92,13 @@ struct node_list {
     bool is_outage_shared;   /* It is or has just been paused, and its peers seem no better off. */
     bool have_peers_backlog; /* Its peers say that they are behind with their clients. */
     const struct node_info *feeder; /* The peer through which it still receives changes, or NULL. */
-    uint32_t feature_level;         /* The lowest of all nodes. Until the initial load, a snapshot's or the oldest. */
+    uint32_t feature_level;         /* The lowest of all nodes. Until the initial load, FEATURE_LEVEL_OLDEST. */
 };
 
 /* Returns the common feature level. `nodes` is NULL on a standalone server. */
 static inline uint32_t nodes_feature_level(const struct node_list *nodes)
 {
     return nodes != NULL ? nodes->feature_level : FEATURE_LEVEL_OWN;
-}
-
-/* Returns true if all nodes know the feature, so that it may be sent to a peer or stored. */
-static inline bool nodes_may_use(const struct node_list *nodes, enum feature feature)
-{
-    return nodes_feature_level(nodes) >= (uint32_t)feature;
 }
 
 /* Returns the first node whose host has this IP address, or NULL. `nodes` may be NULL. */

@@ -57,13 +57,6 @@ uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id)
     return (uint32_t)number_at_start(text);
 }
 
-const char *attribute_source_origin(const char *source)
-{
-    if (ascii_has_prefix(source, SOURCE_STOPPING))
-        return source + strlen(SOURCE_STOPPING);
-    return source;
-}
-
 size_t attribute_count(const struct instance_spec *d, enum attribute_id id)
 {
     switch (id) {

@@ -148,15 +148,11 @@ uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
 
 /* SOURCE is shown to operators, but programs also act on its prefixes: an agent when it adopts the instances of its
  * predecessor (agent/io/leases.c), the texts of alerts, and `rollcall ls`. The prefixes are therefore a stored format,
- * which other releases read. Do not reword them.
- * SOURCE_STOPPING marks an instance that an agent of 1.x has drained without HOLDER. Its successor ends that drain. */
-#define SOURCE_STOPPING      "stopping "
+ * which other releases read. Do not reword them. */
 #define SOURCE_CONTAINER     "container "   /* starts the origin of a container, "container NAME on HOST" */
 #define SOURCE_CONSUL        "Consul node " /* starts the SOURCE of an instance of [consul] import */
 #define SILENT_CLIENT_REASON "its client is silent"
 #define SILENT_CONSUL_REASON "Consul is unavailable; it is served unless a probe of its port fails"
-/* Returns a SOURCE without SOURCE_STOPPING, such as "container web1 on app1". The result points into `source`. */
-const char *attribute_source_origin(const char *source);
 
 /* A main port such as "53/udp" is stored as its number and a UDP port of this name, unless another has that number. */
 #define MAIN_UDP_PORT "main"

@@ -32,7 +32,7 @@ const char *spec_author(const struct instance_spec *d);
 const char *spec_token(const struct instance_spec *d);
 
 /* The token that has registered an instance. Its credential tells it from an earlier secret of the same name, and from
- * other admins. A registration has none if it was anonymous, or made while a node was older than 1.2. */
+ * other admins. An anonymous registration has none, and a stored one may lack it too. */
 struct registrant {
     const char *credential;    /* ATTRIBUTE_CREDENTIAL, which the spec owns, or NULL */
     char name[KEEPER_MAX + 1]; /* set only if there is no credential */

@@ -262,15 +262,13 @@ char *decimal_put(char *out, uint16_t n);
 
 /* Normalizes (folds) a label to lower case, with '_' as '-'. `out` needs strlen(in) + 1 bytes. Returns `out`. */
 char *label_fold(const char *in, char *out);
-/* Returns a hash of an instance's folded names, which must be valid. It must not change, because it names the agent's
- * port records of release 2.1. */
+/* Returns a hash of an instance's folded names, which must be valid. */
 uint64_t spec_key(const char *service, const char *id);
 bool label_equal(const char *a, const char *b); /* Compares two labels as if they were normalized. */
 /* Returns ERR_BADARG unless `name` is 1 to SERVICE_NAME_MAX letters and digits, with '-', '_' and '.' inside. This is
  * the rule for stored data, and for requests that refer to a service which may exist. */
 int stored_service_name_check(const char *name, struct err *e) MUST_CHECK;
-/* The rule for a registration, which also rejects consecutive dots. Releases up to 2.0 stored such a name, and crash on
- * it. */
+/* The rule for a registration, which also rejects consecutive dots. */
 int service_name_check(const char *name, struct err *e) MUST_CHECK;
 /* Returns false for a name with a dot. In DNS, the service primary.db would capture the tag primary of db. */
 bool service_name_is_in_dns(const char *name);

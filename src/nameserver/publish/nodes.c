@@ -188,8 +188,7 @@ static void build_claim(struct publisher *p, struct snapshot *snap, const struct
     build_name(p, snap, c->parts[CLAIM_NAME].text);
     struct dns_name name, target;
     struct host_record record = {0};
-    if (registry_may_use(p->registry, FEATURE_HOST_NAMES) &&
-        find_target(p, snap, c->parts[CLAIM_ADDRESS].text, &target))
+    if (find_target(p, snap, c->parts[CLAIM_ADDRESS].text, &target))
         record = (struct host_record){.type = DNS_PTR, .rdata = target.wire, .len = target.len};
     must(pub_reverse_name(c->parts[CLAIM_ADDRESS].text, &name));
     /* As its own apex, the name gets no parents, which would hide the wildcards of a reverse zone. */
@@ -226,22 +225,15 @@ void pub_nodes_note_token(struct publisher *p)
 
 bool pub_nodes_are_outdated(const struct publisher *p)
 {
-    bool has_new_level = p->has_host_pointers != registry_may_use(p->registry, FEATURE_HOST_NAMES);
-    return publisher_snapshot(p) != NULL && (has_new_level || registry_changed_claim(p->registry) != NULL);
+    return publisher_snapshot(p) != NULL && registry_changed_claim(p->registry) != NULL;
 }
 
 void pub_nodes_update(struct publisher *p)
 {
-    const struct host_claim *c = registry_changed_claim(p->registry);
     p->serial.is_outdated = true;
     p->zone_version++;
-    if (c != NULL) {
-        build_claim(p, publisher_snapshot(p), c);
-        registry_pop_changed_claim(p->registry);
-    } else {
-        pub_nodes_build(p, publisher_snapshot(p));
-        p->has_host_pointers = registry_may_use(p->registry, FEATURE_HOST_NAMES);
-    }
+    build_claim(p, publisher_snapshot(p), registry_changed_claim(p->registry));
+    registry_pop_changed_claim(p->registry);
 }
 
 void pub_nodes_note_label(struct publisher *p, const struct pub_name *head, const char *label)

@@ -96,7 +96,6 @@ struct publisher {
     uint64_t zone_version;         /* See publish_zone_version. */
     struct dns_name own_subdomain; /* From publish_options. */
     uint64_t visits;               /* See publish_visits. */
-    bool has_host_pointers;        /* The reverse names of hosts are published. */
     uint64_t now_ms;               /* Time of the latest flush (lease clock). */
     uint64_t stalled_since_ms;     /* Monotonic time at which publishing stalled, or 0 if it is not stalled. */
     struct buf reload_key;         /* The serialised options from which the current snapshot was built. */

@@ -187,7 +187,7 @@ static bool rank_host(const struct publisher *p, const struct instance_spec *d, 
         in->host_address = NULL;
         return true;
     }
-    if (rank == 0 || !registry_may_use(p->registry, FEATURE_HOST_NAMES))
+    if (rank == 0)
         return false;
     snprintf(text, RANK_SIZE, "%u", rank);
     in->host_rank = text;
@@ -202,7 +202,7 @@ static const char *const *choose_port_check(const struct publisher *p, const cha
                                             const struct instance_spec *d, const char *const *requested)
 {
     const struct service *s = registry_service(p->registry, service);
-    if (!nodes_may_use(p->nodes, FEATURE_PORT_CHECK) || (s != NULL && s->policy.check != NULL))
+    if (s != NULL && s->policy.check != NULL)
         return NULL;
     const struct instance *old = registry_find(p->registry, service, d->id);
     if (old != NULL && registry_file(p->registry, old) != NULL) /* A client may only repeat its definition. */
@@ -218,8 +218,6 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
     bool needs_node = p->nodes != NULL && in->node == NULL;
     if (in->node != NULL && in->node[0] == '\0')
         in->node = NULL;
-    if (in->stated_id != NULL && !nodes_may_use(p->nodes, FEATURE_STATED_ID))
-        in->stated_id = NULL;
     bool requests_port_check = in->n_checks == 1 && check_is_of_port(in->checks[0]);
     if (requests_port_check) /* The defaults are those of an instance without checks. */
         in->n_checks = 0;

@@ -206,7 +206,7 @@ static const struct option registry_options[] = {
      .help = "Whether clients may register permanent instances (TTL 0), "
              "which never expire and must be deregistered explicitly."},
     {"registry", "session_grace", &option_removed, .sharing = OPTION_SHARED,
-     .help = "Register with a check or a short lease instead of SESSION."},
+     .help = "Register with a check or a short lease."},
     {"registry", "history", &option_count, AT(registry.history), .value = "10000", .min = 16, .max = 1000000,
      .is_fixed = true,
      .help = "Number of recent registry changes retained so that clients can resume the WATCH command from an earlier "

@@ -271,7 +271,7 @@ bool listen_retry(const struct config_listen *at, int fd)
 int listen_reserve(struct config_listen *at, int listener)
 {
     int fd;
-    (void)set_int(listener, SOL_SOCKET, SO_REUSEPORT, 1); /* A listener from release 1.2 lacks it. */
+    (void)set_int(listener, SOL_SOCKET, SO_REUSEPORT, 1); /* An inherited listener may lack it. */
     /* With SO_REUSEADDR, a socket that does not listen would exclude nobody. */
     if (open_inet(at, SOCK_STREAM, SHARED, &fd) == 0 && set_int(fd, SOL_SOCKET, SO_REUSEADDR, 0) == 0)
         return fd;

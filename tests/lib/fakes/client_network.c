@@ -142,9 +142,9 @@ static void grant(const struct reply *request, struct buf *out)
 {
     const char *command = request->items[0].text;
     if (strcmp(command, "HELLO") == 0)
-        buf_puts(out, "%2\r\n+rollcall_protocol\r\n:1\r\n+feature_level\r\n:3\r\n");
+        buf_puts(out, "%2\r\n+rollcall_protocol\r\n:1\r\n+feature_level\r\n:5\r\n");
     else if (strcmp(command, "HEARTBEAT") == 0)
-        buf_puts(out, ":0\r\n"); /* The server wants no more of them. */
+        buf_puts(out, "*2\r\n:0\r\n#f\r\n"); /* The server wants no more of them. */
     else if (strcmp(command, "REGISTER") == 0)
         buf_printf(out, "*3\r\n+%s\r\n:%u\r\n:7\r\n", request->items[2].text, net.lease_s);
     else
@@ -166,11 +166,9 @@ static void serve(struct connection *c, const struct reply *request)
         buf_printf(&entry, " %s", request->items[i].text);
     bool is_hello = strcmp(request->items[0].text, "HELLO") == 0;
     bool is_heartbeat = strcmp(request->items[0].text, "HEARTBEAT") == 0;
-    if (is_hello)
-        net.n_hellos++;
-    else if (is_heartbeat)
+    if (is_heartbeat)
         net.n_heartbeats++;
-    else
+    else if (!is_hello)
         buf_printf(&net.requests, "%s; ", buf_cstr(&entry));
     const char *reply = take_reply(buf_cstr(&entry));
     buf_fini(&entry);

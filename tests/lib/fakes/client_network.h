@@ -48,7 +48,7 @@ struct net {
     int tls_open_rc;
     struct buf attempts; /* "a b " */
     struct buf requests; /* "a: PING; ", without HELLO and HEARTBEAT */
-    size_t n_hellos, n_heartbeats, n_resets, n_sockets, n_sessions, n_undelayed;
+    size_t n_heartbeats, n_resets, n_sockets, n_sessions, n_undelayed;
     size_t longest_pipeline;
     /* If set, answers each of those requests that no rule matches. It appends RESP, or nothing to hang up. */
     void (*serve)(const struct reply *request, struct buf *out);

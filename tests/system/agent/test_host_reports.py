@@ -26,9 +26,9 @@ def test_a_standalone_server_lists_its_hosts(server, start_agent):
     host, = wait_until(lambda: listed(s))
     assert (host["address"], host["version"], host["resolver"]) == ("10.0.0.5", version(s), "off")
 
-    s.call("REGISTER", "web", "10.0.0.6", 80, "HOLDER", "abcdefgh", "HOST_NAME", "missed", "HOST_ADDRESS", "10.0.0.6")
-    assert ["missed", "10.0.0.6", "<2.1"] in [line.split()[:3] for line in s.cli("hosts").stdout.splitlines()]
-    assert "on missed at 10.0.0.6, the agent has version <2.1" in s.doctor()
+    s.call("HOSTINFO", "abcdefgh", "missed", "10.0.0.6", "0.9.0", "fresh")
+    assert ["missed", "10.0.0.6", "0.9.0"] in [line.split()[:3] for line in s.cli("hosts").stdout.splitlines()]
+    assert "on missed at 10.0.0.6, the agent has version 0.9.0" in s.doctor()
     env = {**os.environ, "ROLLCALL_SERVER": f"{s.registry_host}:{s.registry_port}"}
     assert "missed" in subprocess.check_output([os.environ["ROLLCALL"], "cluster", "list"], env=env, text=True)
 

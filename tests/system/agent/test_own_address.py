@@ -4,7 +4,6 @@ import contextlib
 import ipaddress
 import json
 import os
-import signal
 import socket
 
 import pytest
@@ -117,31 +116,3 @@ def test_a_stated_address_wins_over_the_stable_one(make_site):
     temporary = site.add_temporary_address()
     site.start_agent("--address", temporary)
     site.wait_at("web", temporary)
-
-
-def test_an_agent_upgraded_from_2_0_keeps_its_temporary_address_while_that_lasts(lan, make_site):
-    site = make_site(6)
-    temporary = site.add_temporary_address()
-    old_agent = site.start_agent("--address", temporary)
-    instance = site.wait_at("web", temporary)["id"]
-    site.cli("drain", "web", instance)
-    old_agent.stop(signal.SIGTERM)
-
-    # Like a client of 2.0, redis-cli connects from the temporary address.
-    redis_cli = ["redis-cli", "-h", site.registry.rpartition(":")[0].strip("[]"), "-p", "5380"]
-    lan.client.run(*redis_cli, "REGISTER", "api", temporary, "8080", "ID", "a", "HOLDER", "h")
-    assert f"or use --host {temporary}" in site.cli("drain", "--self")
-    site.cli("drain", "--self", "--off")
-    site.cli("deregister", "api", "a")
-
-    agent = site.start_agent()
-    agent.wait_log("event=connected")
-    assert [(i["id"], i["state"]) for i in site.instances("web")] == [(instance, "draining")]
-    [finding] = site.address_findings()
-    assert temporary in finding["message"] and STABLE in finding["advice"]
-    site.cli("drain", "web", instance, "--off")
-    site.cli("drain", "--self")
-    site.wait_at("web", temporary, "maintenance")
-
-    lan.client.ip(f"address delete {temporary}/64 dev eth0")
-    site.wait_at("web", STABLE, "maintenance")

@@ -127,24 +127,26 @@ def test_a_port_is_remembered_by_its_address_and_number_alone(server, start_agen
     define("passing", tags=["moved"], port=free_port())
 
 
-def test_the_records_of_2_1_are_read_and_kept_current(server, start_agent, files, state):
-    def restart_with_only_those():
-        agent.stop(signal.SIGINT)
-        for path in Path(state["STATE_DIRECTORY"], "open-ports").glob("*.tcp"):
-            path.unlink()
-        agent.start()
-        wait_states(s, "web", "critical")
-
+def test_a_restarted_agent_learns_from_the_server_that_a_port_was_open(server, start_agent, files, state):
     s = server()
     with daemon(A) as sock:
-        web = service(A, port_of(sock))
+        web = service(A, port_of(sock), id="a")
         put(files, "web.json", web)
-        agent = start_agent(s, env=state)
+        agent = start_agent(s)
         wait_checked(s)
-    restart_with_only_those()
-    put(files, "web.json", {**web, "tags": ["v2"]})
-    wait_until(lambda: [i["tags"] for i in listed(s, "web")] == [["v2"]])
-    restart_with_only_those()
+    wait_states(s, "web", "critical")
+
+    def restart(**changes):
+        agent.stop(signal.SIGTERM)
+        put(files, "web.json", {**web, **changes})
+        successor = start_agent(s, env=state)
+        wait_until(lambda: [i["tags"] for i in listed(s, "web")] == [changes["tags"]])
+        return successor
+
+    agent = restart(tags=["v2"])
+    assert [i["state"] for i in listed(s, "web")] == ["critical"]
+    restart(tags=["moved"], port=free_port())
+    wait_states(s, "web", "passing")
 
 
 def test_an_agent_without_a_state_directory_remembers_a_port_while_it_runs(server, start_agent, files):

@@ -60,7 +60,7 @@ def contents(path):
 def test_empty_values_are_replicated(cluster):
     """Under UBSan, this detects a NULL pointer in place of an empty value."""
     c = cluster(nodes=1)
-    c.etcd.ctl("put", "/rollcall/state/all/silence/web", "version 1\n9999999999999999 as in release 1.0")
+    c.etcd.ctl("put", "/rollcall/state/all/silence/web", "version 1\n9999999999999999 without an author")
     wait_until(lambda: c[0].call("SILENCE"))
     c[0].call("SILENCE", "web", "0")
     wait_until(lambda: not c.etcd.keys("/rollcall/state/all/silence/"))

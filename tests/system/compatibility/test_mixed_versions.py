@@ -6,7 +6,6 @@ import json
 import os
 import socket
 import tempfile
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -16,13 +15,13 @@ from agent_site import put
 from certificates import Authority
 from checked_service import A, B, C, CheckedService, for_each
 from cli_process import CliProcess
-from listing import alerts, instance, listed, pairs
+from listing import instance, listed, pairs
 from ports import free_port
 from waiting import TIMEOUT_S, lasts, wait_until
 
 pytestmark = pytest.mark.seconds(120)
 
-OLD_LEVEL = 4  # the feature level of the previous release
+OLD_LEVEL = 5  # the feature level of the previous release
 STEADY, CHANGING = "127.0.0.2", "127.0.0.3"  # The first stays healthy, so that no rule protects a last instance.
 
 
@@ -46,35 +45,6 @@ def mixed(empty_cluster, programs):
     nodes["old"].wait_log("event=node_joined node=new")
     nodes["new"].wait_log("event=node_joined node=old")
     return nodes
-
-
-@pytest.fixture
-def add_stopped_node(empty_cluster, mixed):
-    """Gives the mixed cluster a stopped node with that feature level, which the check before an upgrade may have
-    missed. The result is a function that removes it."""
-    def wait_for_level(level):
-        wait_until(lambda: all(feature_level(node) == level for node in mixed.values()))
-
-    def forget():
-        empty_cluster.etcd.ctl("del", "/rollcall/holders/ancient")
-        wait_for_level(OLD_LEVEL)
-
-    def add(level):
-        leave_key(empty_cluster, "ancient", level)
-        wait_for_level(level)
-        return forget
-
-    return add
-
-
-@pytest.fixture
-def forget_node_of_1_2(add_stopped_node):
-    return add_stopped_node(level=2)
-
-
-@pytest.fixture
-def forget_node_of_2_0(add_stopped_node):
-    return add_stopped_node(level=3)
 
 
 @pytest.fixture
@@ -102,8 +72,9 @@ def feature_level(server):
     return pairs(server.call("HELLO")).get("feature_level")
 
 
-def leave_key(c, name, level=1, directory="holders"):
-    value = f"address 127.0.0.1:9\ntoken t\nincarnation 1\nfeature_level {level}\n"
+def leave_key(c, name, directory="holders"):
+    """Writes the key of a node whose release is older than the previous one."""
+    value = f"address 127.0.0.1:9\ntoken t\nincarnation 1\nfeature_level {OLD_LEVEL - 1}\noldest_level 2\n"
     c.etcd.ctl("put", f"/rollcall/{directory}/{name}", value)
 
 
@@ -116,50 +87,6 @@ def wait_served(servers, service, *addresses):
 def assert_nothing_was_rejected(servers):
     for s in servers:
         assert "invalid_etcd_value" not in s.log() and "level=error" not in s.log()
-
-
-def test_reverse_names_of_hosts_wait_for_the_last_node(mixed, forget_node_of_1_2):
-    def reverse_names():
-        return {s.dns.dig("-x", "10.0.0.1", "+short").strip() for s in mixed.values()}
-
-    for holder, address in ("a", "10.0.0.1"), ("b", "10.0.0.2"):
-        mixed["new"].call("REGISTER", "web", address, 80, "ID", holder, "HOLDER", holder, "HOST_NAME", "app",
-                          "HOST_ADDRESS", address)
-    wait_served(mixed.values(), "web", "10.0.0.1", "10.0.0.2")
-    assert "app.node.service.local." not in reverse_names()
-    assert_nothing_was_rejected(mixed.values())
-    forget_node_of_1_2()
-    wait_until(lambda: reverse_names() == {"app.node.service.local."})
-
-
-@pytest.mark.soak
-def test_reports_of_hosts_wait_for_the_last_node_of_2_0(mixed, forget_node_of_2_0, start_agent, tmp_path):
-    def versions():
-        return [pairs(host)["version"] for host in mixed["new"].call("HOSTS")]
-
-    (tmp_path / "services.d").mkdir(mode=0o755)
-    (tmp_path / "services.d/web.json").write_text('{"service": {"name": "web"}}')
-    (tmp_path / "services.d/web.json").chmod(0o644)
-    start_agent(mixed["new"])
-    wait_until(lambda: versions() == [None])
-    forget_node_of_2_0()
-    wait_until(lambda: versions() not in ([None], ["<2.1"]))
-    assert_nothing_was_rejected(mixed.values())
-
-
-@pytest.mark.soak
-def test_report_of_an_invalid_file_waits_for_the_last_upgrade(mixed, programs, start_agent, tmp_path):
-    def hosts():
-        return mixed["new"].cli("hosts").stdout
-
-    put(tmp_path / "services.d", "web.json", "{ invalid")
-    agent = start_agent(mixed["old"])
-    wait_until(lambda: mixed["new"].call("HOSTS"))
-    assert lasts(lambda: "invalid" not in hosts(), 25)
-    mixed["old"].use_programs(programs["new"])
-    mixed["old"].restart()
-    wait_until(lambda: "a file is invalid" in hosts(), deadline=60)
-    assert "BADARG" not in agent.log()
 
 
 def follow_leases_and_reports(owner, other, service):
@@ -327,71 +254,24 @@ def test_nodes_are_upgraded_one_at_a_time(cluster, server, programs):
 
 
 @pytest.mark.parametrize("release", ["old", "new"])
-def test_stated_id_becomes_a_name_without_the_last_node_of_1_2(mixed, forget_node_of_1_2, start_agent, tmp_path,
-                                                               release):
+def test_nodes_know_the_names_and_ports_of_an_agents_host(mixed, start_agent, programs, tmp_path, release):
     nodes = list(mixed.values())
-    (tmp_path / "services.d").mkdir(mode=0o755)
-    (tmp_path / "services.d/db.json").write_text(
-        json.dumps({"service": {"name": "db", "id": "m1", "address": STEADY, "port": 80}}))
-    start_agent(mixed[release])
-    mixed["new"].call("REGISTER", "db", CHANGING, 80, "STATED_ID", "m2")
-    wait_served(nodes, "db", STEADY, CHANGING)
-    old, new = (sorted(s.query_records(s.name("db"), "SRV")) for s in nodes)
-    assert old == new
-    assert_nothing_was_rejected(nodes)
-    forget_node_of_1_2()
-    wait_until(lambda: all(s.query_records(s.name("m1", "db"), "A") == [STEADY] for s in nodes))
-
-
-@pytest.mark.parametrize("release", ["old", "new"])
-def test_drain_relies_on_the_grade_beside_a_node_of_2_0(mixed, forget_node_of_2_0, start_agent, programs, tmp_path,
-                                                        release):
-    def release_self():
-        with CliProcess(mixed[release], "drain", "--self", "--off", "--wait", "--min-healthy", 0,
-                        programs=programs["new"]) as drain:
-            assert drain.end() == 0
-            return drain.stderr()
-
-    check = {"tcp": f"127.0.0.1:{mixed['new'].registry_port}"}
-    (tmp_path / "services.d").mkdir(mode=0o755)
-    (tmp_path / "services.d/db.json").write_text(
-        json.dumps({"service": {"name": "db", "address": STEADY, "port": 80, "check": check}}))
-    agent = start_agent(mixed[release])
-    wait_served(mixed.values(), "db", STEADY)
-    assert "relying on the grade of db" in release_self()
-    mixed["old"].call("REGISTER", "web", STEADY, 80, "ID", "a", "CHECK", "ttl 1h")
-    mixed["new"].call("REPORT", "web", "a", "PASSING", "PASSED", 1)
-    mixed["old"].call("DEREGISTER", "web", "a")
-    forget_node_of_2_0()
-    wait_until(lambda: any(pairs(row).get("probed") for s in mixed.values() for row in s.call("LIST", "db")))
-    assert "BADARG" not in agent.log()
-
-
-def test_ports_are_checked_without_the_last_node_of_2_0(mixed, forget_node_of_2_0, start_agent, tmp_path):
-    nodes = list(mixed.values())
-    (tmp_path / "services.d").mkdir(mode=0o755)
     with socket.create_server((CHANGING, 0)) as daemon:
-        (tmp_path / "services.d/db.json").write_text(
-            json.dumps({"service": {"name": "db", "address": CHANGING, "port": daemon.getsockname()[1]}}))
-        start_agent(mixed["new"])
-        wait_served(nodes, "db", CHANGING)
-        [before] = listed(mixed["new"], "db")
-        assert before["checks"] == []
-        forget_node_of_2_0()
-        wait_until(lambda: instance(mixed["new"], "db", before["id"])["checks"])
+        put(tmp_path / "services.d", "db.json",
+            {"name": "db", "id": "m1", "address": CHANGING, "port": daemon.getsockname()[1]})
+        start_agent(mixed[release], programs=programs["new" if release == "old" else "old"])
+        wait_until(lambda: all(s.query_records(s.name("m1", "db"), "A") == [CHANGING] for s in nodes))
+        wait_until(lambda: all(s.call("HOSTS") and listed(s, "db")[0]["checks"] for s in nodes))
     mixed["new"].call("REGISTER", "db", STEADY, 80)
     wait_served(nodes, "db", STEADY)
+    assert_nothing_was_rejected(nodes)
 
 
 @pytest.mark.costly
-def test_nodes_agree_on_503_and_429_with_and_without_a_node_of_1_2(mixed, forget_node_of_1_2, start_agent, programs,
-                                                                   tmp_path):
+def test_nodes_agree_on_503_and_429(mixed, start_agent, programs, tmp_path):
     nodes = [mixed["old"], mixed["new"]]
 
-    def n_critical(web):
-        return [[row["state"] for row in listed(node, web.name)].count("critical") for node in nodes]
-
-    def beside_the_old_node(web):
+    def follow_statuses(web):
         health, roles = zip(*(web.add(address, "", "tag=active") for address in (A, B, C)))
         wait_until(lambda: web.has(A, B, C, tag="active"))
         roles[1].status = roles[2].status = 503
@@ -403,16 +283,6 @@ def test_nodes_agree_on_503_and_429_with_and_without_a_node_of_1_2(mixed, forget
         wait_until(lambda: web.has(B, tag="active"))
 
         health[1].status = health[2].status = 503
-        wait_until(lambda: n_critical(web) == [2, 2])
-        web.soon_has(A, B, C)
-        web.keeps(A, B, C)
-        health[1].status = health[2].status = 200
-        wait_until(lambda: n_critical(web) == [0, 0])
-        return health[1:]
-
-    def without_the_old_node(web):
-        for endpoint in majority[web]:
-            endpoint.status = 503
         web.soon_has(A)
         web.keeps(A)
 
@@ -420,9 +290,7 @@ def test_nodes_agree_on_503_and_429_with_and_without_a_node_of_1_2(mixed, forget
         checkers = {f"{r}-agent": functools.partial(start_agent, programs=programs[r]) for r in programs}
         services = [stack.enter_context(CheckedService(f"{name}-from-{order[0].node}", order, start, tmp_path))
                     for name, start in {"server": None, **checkers}.items() for order in (nodes, nodes[::-1])]
-        majority = for_each(services, beside_the_old_node)
-        forget_node_of_1_2()
-        for_each(services, without_the_old_node)
+        for_each(services, follow_statuses)
         assert not any("BADARG" in agent.log() for web in services for agent in web.agents)
         assert_nothing_was_rejected(nodes)
 
@@ -440,7 +308,7 @@ def test_client_passes_over_an_old_node_that_is_starting(server, cluster, progra
         wait_served([s], "web", STEADY)
 
 
-def test_node_does_not_join_a_running_node_of_1_1(cluster):
+def test_node_does_not_join_a_running_node_that_is_too_old(cluster):
     c = cluster(nodes=0)
     c.etcd.ctl("put", "/rollcall/epoch", "format 1\n")
     for directory in "holders", "nodes":
@@ -452,7 +320,7 @@ def test_node_does_not_join_a_running_node_of_1_1(cluster):
     assert [key for key in c.etcd.keys() if key.endswith("/b")] == []
 
 
-def test_stopped_cluster_of_1_1_starts_and_a_late_old_node_locks_nobody_out(cluster):
+def test_stopped_cluster_of_any_age_starts_and_a_late_old_node_locks_nobody_out(cluster):
     c = cluster(nodes=0)
     c.etcd.ctl("put", "/rollcall/epoch", "format 1\n")
     for name in "abc":
@@ -514,42 +382,3 @@ def test_old_node_presents_its_certificate(cluster, programs, tmp_path):
         assert node.redis_unix().execute_command("RENEW", "web", peer) > 0
         assert "rejected the handshake" not in node.log()
         node.wait_log(f"event=node_connected node={peer}")
-
-
-@pytest.mark.parametrize("release", ["old", "new"])
-def test_run_registers_nothing_early_beside_a_node_of_1_2(mixed, forget_node_of_1_2, programs, release):
-    s, port = mixed[release], free_port()
-
-    def run(service, port):
-        return CliProcess(s, "run", "--service", service, "--address", STEADY, "--port", port, "--", "sleep", 600,
-                          programs=programs["new"])
-
-    with run("web", port) as web, run("stats", "8125/udp"):
-        wait_served(mixed.values(), "stats", STEADY)
-        web.wait_error("waiting for")
-        assert listed(s, "web") == []
-        with socket.create_server((STEADY, port)):
-            wait_served(mixed.values(), "web", STEADY)
-        assert "retrying" not in web.stderr() and alerts(s, "web") == []
-
-
-@pytest.mark.soak
-def test_simultaneous_grants_need_no_new_command(mixed, forget_node_of_2_0, tmp_path):
-    s = mixed["new"]
-    s.cli("-s", f"unix:{s.unix_path}", "token", "create", "boss", "admin", "--yes", "--output", tmp_path / "boss")
-    token = functools.partial(s.cli, "--token-file", tmp_path / "boss", "token")
-    rights = [f"write=s{n}" for n in range(8)]
-    with ThreadPoolExecutor(len(rights)) as pool:
-        list(pool.map(functools.partial(token, "grant", "boss"), rights))
-    assert sorted(json.loads(token("list", "--json").stdout)[0]["rights"].split()) == ["admin", *rights]
-
-
-@pytest.mark.soak
-def test_run_reports_a_closed_port_beside_a_node_of_1_2(mixed, forget_node_of_1_2, programs):
-    s, port = mixed["old"], free_port()
-    with CliProcess(s, "run", "--service", "web", "--address", STEADY, "--port", port, "--", "sleep", 600,
-                    programs=programs["new"]):
-        wait_until(lambda: alerts(s, "web") == ["crashed", "service_down"])
-        with socket.create_server((STEADY, port)):
-            wait_until(lambda: "service_up" in alerts(s, "web"))
-        assert "failed-start" not in s.cli("alerts").stdout

@@ -1,5 +1,5 @@
-"""Today's programs load what each release has stored; see docs/compatibility.md. record_samples.py made the samples,
-which are never changed."""
+"""Today's programs load what each supported release has stored; see docs/compatibility.md. record_samples.py made the
+samples, which are never changed."""
 
 import json
 import re
@@ -26,17 +26,13 @@ def copy_file(source, target):
     shutil.copyfile(source, target.replace("%3A", ":"))
 
 
-def copy_samples(release, directory):
-    """The files of the copy are writable, private and recently modified."""
-    copy = shutil.copytree(release, directory / release.name, copy_function=copy_file)
+@pytest.fixture(params=RELEASES, ids=lambda path: path.name)
+def samples(request, tmp_path):
+    """A copy of a release's samples, whose files are writable, private and recently modified."""
+    copy = shutil.copytree(request.param, tmp_path / request.param.name, copy_function=copy_file)
     for path in [copy, *copy.rglob("*")]:
         path.chmod(0o700 if path.is_dir() else 0o600)
     return copy
-
-
-@pytest.fixture(params=RELEASES, ids=lambda path: path.name)
-def samples(request, tmp_path):
-    return copy_samples(request.param, tmp_path)
 
 
 def rollcall(s, samples, *args, token="admin", **kw):
@@ -76,41 +72,31 @@ def assert_has_alerts(s, samples):
 
 
 def assert_has_holders(s, samples):
-    """A backup omits them. 1.0.0 has none."""
-    if samples.name == "1.0.0":
-        return
+    """A backup omits them."""
     instances = json.loads(rollcall(s, samples, "ls", "shop", "--json").stdout)
     assert [(i["id"], i["holder"], i["state"]) for i in instances] == [("kept", "run-1", "passing"),
                                                                        ("stopping", "run-1", "draining")]
 
 
 def assert_has_grades(s, samples):
-    """A critical instance is still served if it was only doubtful. Releases before 1.2.0 have no grades."""
-    if samples.name in ("1.0.0", "1.1.0"):
-        return
+    """A critical instance is still served if it was only doubtful."""
     [instance] = json.loads(rollcall(s, samples, "ls", "pay", "--json").stdout)
     assert (instance["state"], instance["grade"]) == ("critical", "doubtful")
     assert s.query_records(s.name("pay")) == ["10.0.6.1"]
 
 
 def assert_has_names(s, samples):
-    """The names of stated IDs, unready members and hosts, which releases 1.x lack."""
-    if samples.name.startswith("1."):
-        return
+    """The names of stated IDs, unready members and hosts."""
     assert s.query_records(s.name("m2", "ring")) == ["10.0.7.2"]
     assert s.query_records(s.name("unready", "ring")) == ["10.0.7.3"]
     assert s.query_records(s.name("app2", "node")) == ["10.0.7.2"]
 
 
 def assert_has_ports_and_hosts(s, samples):
-    """The checks of ports and the reports of hosts, which came with 2.1."""
-    if samples.name.startswith(("1.", "2.0.")):
-        return
     assert s.query_records(s.name("all", "idle")) == ["10.0.8.1"]
     hosts = json.loads(rollcall(s, samples, "hosts", "--json").stdout)
     assert ("app3", "2.1.0") in [(host["name"], host["version"]) for host in hosts]
-    if samples.name != "2.1.0":
-        assert "a file is invalid" in rollcall(s, samples, "hosts").stdout
+    assert "a file is invalid" in rollcall(s, samples, "hosts").stdout
 
 
 def test_sqlite_store_and_resolver_cache(server, samples):
@@ -173,9 +159,9 @@ def test_etcd(cluster, samples):
     assert "planned" in rollcall(node, samples, "silence").stdout
 
 
-def test_finding_overrules_a_state_that_was_stored_for_nodes_without_grades(cluster):
+def test_finding_overrules_a_stored_state_that_contradicts_it(cluster):
     c = cluster(nodes=1)
-    c.etcd.ctl("put", "/rollcall/nodes/b", "address 127.0.0.1:9\ntoken t\nfeature_level 2\n")
+    c.etcd.ctl("put", "/rollcall/nodes/b", "address 127.0.0.1:9\ntoken t\nfeature_level 5\n")
     for n, (state, finding) in enumerate([("passing", "failing"), ("critical", "suspected")]):
         c.etcd.ctl("put", f"/rollcall/instances/web/{finding}", f"owner b\nstate {state}\nfinding {finding}\n"
                    f"service web\nid {finding}\naddress 10.0.0.{n + 1}\nport 80\n\ncheck ttl 1h")
@@ -210,10 +196,9 @@ def test_agent_state(server, start_agent, samples, tmp_path):
 
 
 @pytest.mark.parametrize("state", ["agent", "state"], ids=["agent", "server"])
-def test_remembered_port(server, start_agent, lone_host, tmp_path, state):
-    """The agent or the server has seen a listener, which is gone now. The records of 2.1 are named after an ID that
-    depends on the machine, so test_way_back.py has the agent of that release write them."""
-    directory, files = copy_samples(Path(__file__).parent / "2.2.0", tmp_path) / state, tmp_path / "services.d"
+def test_remembered_port(server, start_agent, lone_host, samples, tmp_path, state):
+    """The agent or the server has seen a listener, which is gone now."""
+    directory, files = samples / state, tmp_path / "services.d"
     for name in "registry.db", "closed":  # They would demand a token.
         (directory / name).unlink(missing_ok=True)
     put(files, "cache.json", {"name": "cache", "address": "127.0.0.2", "port": 6379})

@@ -11,13 +11,12 @@ import pytest
 
 import store_file
 from agent_site import put
-from certificates import reload
 from cli_process import CliProcess
 from listing import listed
 from ports import free_port
 from record_samples import fill
 from rollcall_server import ServerError
-from waiting import lasts, wait_until
+from waiting import wait_until
 
 pytestmark = pytest.mark.seconds(180)
 
@@ -67,7 +66,7 @@ def test_every_kind_of_record_survives_the_way_back_and_a_second_upgrade(start_s
         states = {service: {row["id"]: row["state"] for row in json.loads(read("ls", service, "--json"))}
                   for service in ("web", "shop", "mail", "idle")}
         records = [sorted(map(json.dumps, backup[part])) for part in ("services", "overrides", "tokens")]
-        hosts = sorted((host["name"], host["version"] or "") for host in json.loads(read("hosts", "--json")))
+        hosts = sorted((host["name"], host["version"]) for host in json.loads(read("hosts", "--json")))
         return (records, backup["settings"], states, hosts, sorted(s.query_records(s.name("web"))),
                 "planned" in read("silence"), "queue is stuck" in read("events"))
 
@@ -155,57 +154,17 @@ def test_ports_and_the_drain_of_one_service_survive(start_servers, start_agent, 
     assert_nothing_was_rejected(servers)
 
 
-def test_only_the_current_server_watches_the_ports_of_its_files(server, previous_release, tmp_path):
+def test_dead_daemon_of_the_servers_own_file_stays_out_of_dns(server, previous_release, tmp_path):
     with socket.create_server((ADDRESS, 0)) as daemon:
         define_daemons(tmp_path / "services.d", db=daemon)
         s = server(dev=False, config="", options={"registry.services_dir": tmp_path / "services.d"}, **fixed_ports())
         wait_for_check(s, "db", "passing")
     wait_for_check(s, "db", "critical")
 
-    install(previous_release, [s])
-    assert [(row["checks"], row["state"]) for row in listed(s, "db")] == [([], "passing")]
-    install(CURRENT, [s])
-    wait_for_check(s, "db", "critical")
+    for programs in previous_release, CURRENT:
+        install(programs, [s])
+        wait_for_check(s, "db", "critical")
     assert_nothing_was_rejected([s])
-
-
-@pytest.mark.soak
-def test_previous_release_keeps_the_leases_of_an_idle_store(server, previous_release):
-    """After a crash, the store's last heartbeat is older than the previous release would have left it."""
-    s = server(options=SQLITE)
-    s.call("REGISTER", "web", ADDRESS, 80, "ID", "a", "TTL", 5)
-    assert lasts(lambda: s.call("RENEW", "web", "a"), 15)
-    s.kill()
-    s.use_programs(previous_release)
-    s.expected_status = 0
-    s.start()
-    assert s.query_records(s.name("web")) == [ADDRESS]
-
-
-@pytest.mark.soak
-def test_alerts_that_the_previous_release_lacks_end(start_servers, previous_release, tmp_path):
-    def subjects(s):
-        return {alert["id"].removesuffix(" of node a") for alert in json.loads(s.cli("alerts", "--json").stdout)}
-
-    def has_new_alerts():
-        servers[0].call("HOSTINFO", "abcdefgh", "app1", "10.0.0.5", "2.2.0", "fresh", "INVALIDFILE")
-        return {"configuration", "configuration of hosts"} <= set().union(*map(subjects, servers))
-
-    put(tmp_path / "services.d", "web.json", "{ invalid")
-    put(tmp_path, "zone", "")
-    servers = start_servers({"registry.services_dir": tmp_path / "services.d", "dns.zone_file": tmp_path / "zone"})
-    servers[0].cli("config", "apply", "-", stdin="[notify ops]\ntype = webhook\nurl = http://127.0.0.1:9/\n")
-    for s in servers:
-        s.wait_log("event=shared_settings_loaded")
-    put(tmp_path, "zone", "typo\n")
-    reload(servers[0], "reload_failed")
-    wait_until(has_new_alerts, deadline=90)
-    wait_until(lambda: any("event=notify_failed" in s.log() for s in servers), deadline=90)
-
-    put(tmp_path, "zone", "")  # The previous release could not start with the error either.
-    install(previous_release, servers)
-    wait_until(lambda: not any("configuration" in subject for s in servers for subject in subjects(s)), deadline=90)
-    assert not any("invalid_etcd_value" in s.log() or "alert_state_unsupported" in s.log() for s in servers)
 
 
 @pytest.mark.parametrize("change", ["UPDATE instance SET attributes = 'rack r1'",

@@ -521,7 +521,6 @@ static void test_a_doubtful_leftover_waits_for_a_new_result(void **state)
         {"source=x,state=passing", "AGENT h; " REGISTER, PASSING},
         {"source=x,state=critical", "AGENT h; ", REGISTER PASSING},
         {"source=x,stopping=", "AGENT h; ", REGISTER PASSING},
-        {"source=stopping x", "AGENT h; ", "DRAIN a OFF; " REGISTER PASSING},
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         leave_behind("a", rows[i].fields);
@@ -706,7 +705,7 @@ static void test_only_leaving_deregisters(void **state)
     SUBMIT(.is_empty = true, .is_incomplete = true);
     assert_sent("AGENT h; ");
     stop(true);
-    assert_sent(DEREGISTER);
+    assert_sent(DEREGISTER "HOSTINFO GONE; ");
 }
 
 static void test_leaving_without_a_server_warns_if_there_may_be_leases(void **state)

@@ -292,36 +292,13 @@ static void stream_has_no_timeout(void **state)
 
 /* ── requests ── */
 
-static void feature_level_is_asked_for_again_when_it_is_old(void **state)
-{
-    assert_opens('a', 0);
-    net_reply("HELLO", HELLO_LEVEL_0("1.2.0"));
-    fake_now_ms += CLIENT_FEATURES_MS - 1;
-    assert_true(client_may_use(&client, FEATURE_EVIDENCE));
-    fake_now_ms++;
-    assert_false(client_may_use(&client, FEATURE_EVIDENCE));
-    assert_false(client_may_use(&client, FEATURE_EVIDENCE));
-    assert_int_equal(net.n_hellos, 2);
-}
-
 static void server_is_too_old_by_its_version_and_not_by_its_level(void **state)
 {
-    net_reply("HELLO", HELLO_LEVEL_0("1.2.0"));
+    net_reply("HELLO", HELLO_LEVEL_0("2.2.0"));
     assert_int_equal(client_open(&client, &e), 0);
-    net_reply("HELLO", HELLO_LEVEL_0("1.1.0"));
+    net_reply("HELLO", HELLO_LEVEL_0("2.1.0"));
     assert_int_equal(client_open(&client, &e), ERR_FORMAT);
-    assert_non_null(strstr(e.text, "has version 1.1.0, but this client needs 1.2 or later; upgrade the servers first"));
-}
-
-static void no_feature_is_used_without_a_valid_hello(void **state)
-{
-    assert_opens('a', 0);
-    client_close(&client);
-    assert_false(client_may_use(&client, FEATURE_EVIDENCE));
-    net_reply("HELLO", "%2\r\n+rollcall_protocol\r\n:99\r\n+feature_level\r\n:3");
-    assert_int_equal(client_open_transport(&client, &e), 0);
-    fake_now_ms += CLIENT_FEATURES_MS;
-    assert_false(client_may_use(&client, FEATURE_EVIDENCE));
+    assert_non_null(strstr(e.text, "has version 2.1.0, but this client needs 2.2 or later; upgrade the servers first"));
 }
 
 static void timeout_on_an_unusual_port_gets_a_hint(void **state)
@@ -453,9 +430,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(task_runs_while_a_request_waits, set_up, tear_down),
         cmocka_unit_test_setup_teardown(overdue_task_runs_at_once, set_up, tear_down),
         cmocka_unit_test_setup_teardown(stream_has_no_timeout, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(feature_level_is_asked_for_again_when_it_is_old, set_up, tear_down),
         cmocka_unit_test_setup_teardown(server_is_too_old_by_its_version_and_not_by_its_level, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(no_feature_is_used_without_a_valid_hello, set_up, tear_down),
         cmocka_unit_test_setup_teardown(timeout_on_an_unusual_port_gets_a_hint, set_up, tear_down),
         cmocka_unit_test_setup_teardown(empty_token_file_is_an_error, set_up, tear_down),
         cmocka_unit_test_setup_teardown(refusal_says_why_no_token_was_sent, set_up, tear_down),

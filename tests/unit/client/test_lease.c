@@ -13,10 +13,13 @@ enum round { CHANGES, RENEWAL };
 static void assert_plan(struct lease *l, enum round round, const char *expected)
 {
     static const char *const names[] = {
-        [SEND_REGISTER] = "register",     [SEND_RENEW] = "renew",
-        [SEND_FAILURES] = "failures",     [SEND_REPORTS] = "reports",
-        [SEND_DRAIN] = "drain",           [SEND_DRAIN_OFF] = "drain-off",
-        [SEND_DEREGISTER] = "deregister", [SEND_DEREGISTER_CRASHED] = "deregister-crashed",
+        [SEND_REGISTER] = "register",
+        [SEND_RENEW] = "renew",
+        [SEND_FAILURES] = "failures",
+        [SEND_REPORTS] = "reports",
+        [SEND_DRAIN] = "drain",
+        [SEND_DEREGISTER] = "deregister",
+        [SEND_DEREGISTER_CRASHED] = "deregister-crashed",
     };
     struct buf text = {0};
     const struct lease_plan plan = lease_plan(l, round == RENEWAL);
@@ -164,16 +167,6 @@ static void test_instance_without_an_id_is_not_removed(void **state)
     assert_plan(&l, RENEWAL, "");
 }
 
-static void test_predecessors_marked_drain_is_lifted(void **state)
-{
-    struct lease l = {.service = "web", .id = "a", .may_be_on_server = true, .has_marked_drain = true};
-    l.goal = LEASE_SERVED;
-    assert_plan(&l, CHANGES, "failures drain-off register reports");
-    (void)succeed(&l, SEND_DRAIN_OFF);
-    (void)grant(&l, 30);
-    assert_plan(&l, RENEWAL, "failures renew reports");
-}
-
 static void test_superseded_lease_waits_for_the_other(void **state)
 {
     struct lease l = registered(30);
@@ -204,7 +197,7 @@ static void test_instance_is_removed_if_the_reply_to_register_was_lost(void **st
 
 static void test_predecessors_instance_gets_a_holder_before_its_drain(void **state)
 {
-    struct lease l = {.service = "web", .id = "a", .may_be_on_server = true, .has_marked_drain = true};
+    struct lease l = {.service = "web", .id = "a", .may_be_on_server = true};
     l.goal = LEASE_DRAINED;
     assert_plan(&l, CHANGES, "failures register drain reports");
     assert_true(l.names_holder);
@@ -255,7 +248,6 @@ int main(void)
         cmocka_unit_test(test_own_drain_ends_without_drain_off),
         cmocka_unit_test(test_removal),
         cmocka_unit_test(test_instance_without_an_id_is_not_removed),
-        cmocka_unit_test(test_predecessors_marked_drain_is_lifted),
         cmocka_unit_test(test_superseded_lease_waits_for_the_other),
         cmocka_unit_test(test_predecessors_instance),
         cmocka_unit_test(test_instance_is_removed_if_the_reply_to_register_was_lost),

@@ -126,8 +126,7 @@ static void requests_name_the_holder(void **state)
     l->goal = LEASE_DRAINED;
     assert_sends(step(), "a: DRAIN web 1 HOLDER h; ");
     l->goal = LEASE_SERVED;
-    l->has_marked_drain = true;
-    assert_sends(step(), "a: DRAIN web 1 OFF; a: REGISTER web 1; ");
+    assert_sends(step(), "a: REGISTER web 1; ");
     l->goal = LEASE_CRASHED;
     assert_sends(step(), "a: DEREGISTER web 1 CRASHED HOLDER h; ");
 }
@@ -169,26 +168,6 @@ static void pipelines_are_long_but_within_the_limit(void **state)
 }
 
 /* ── time ── */
-
-static void level_0_of_a_starting_node_changes_no_request(void **state)
-{
-    net_reply("HELLO", HELLO_LEVEL_0("1.2.0"));
-    register_lease();
-    assert_sends(step_when_due(), "a: RENEW web 1 HOLDER h; ");
-    assert_int_equal(net.n_heartbeats, 1);
-}
-
-static void level_is_read_again_when_a_starting_node_has_refused(void **state)
-{
-    f.client.options.server = "a";
-    add_lease();
-    net_reply_once("HELLO", HELLO_LEVEL_0("1.2.0"));
-    net_reply_once("REGISTER", "-UNAVAILABLE starting");
-    assert_int_equal(step(), ERR_UNAVAILABLE);
-    lease_client_back_off(&f.client);
-    assert_int_equal(step_when_due(), 0);
-    assert_true(client_may_use(&f.client.client, FEATURE_STATED_ID));
-}
 
 static void shortest_lease_sets_the_interval_from_the_start_of_the_round(void **state)
 {
@@ -540,8 +519,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(failures_precede_the_renewal_and_each_reply_has_an_outcome, set_up, tear_down),
         cmocka_unit_test_setup_teardown(removal_comes_after_registrations_and_drains, set_up, tear_down),
         cmocka_unit_test_setup_teardown(pipelines_are_long_but_within_the_limit, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(level_0_of_a_starting_node_changes_no_request, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(level_is_read_again_when_a_starting_node_has_refused, set_up, tear_down),
         cmocka_unit_test_setup_teardown(shortest_lease_sets_the_interval_from_the_start_of_the_round, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(backoff_grows_but_stays_within_the_interval, set_up, tear_down),

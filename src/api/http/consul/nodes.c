@@ -241,7 +241,7 @@ bool consul_is_on_agent(const struct http_call *call, const struct instance *i)
     if (consul_is_external(i))
         return false;
     const char *host = consul_registrant_host(s, i);
-    /* The instances of a guest's rollcall agent, and those from release 1.1, record only its address. */
+    /* Some instances, such as those of a guest's rollcall agent, record only its address. */
     if (call->guest[0] != '\0' && strcmp(host, call->client) == 0)
         return consul_is_on_server(s, i);
     return strcmp(host, consul_client_host(call)) == 0;

@@ -22,7 +22,6 @@ static const struct api_member service[] = {
     {"hidden", "optional boolean", "True if a dot in its name or the zone file keeps the service out of DNS."},
     {"withheld", "optional boolean", "The service has crashed this server, so its names get SERVFAIL here."},
     {"revision", "integer", REVISION},
-    {"protection_ms", "integer", "Always 0. It remains for programs that read it."},
     {"spillover", "array of string", "The regions whose clients also receive instances from other regions."},
     {"virtual", "optional map of string", "The virtual addresses, with their names before the domain."},
     {"override_answer", "optional AnswerMode", NULL},
@@ -137,7 +136,7 @@ const struct api_type api_native_types[] = {
     {"Override", "An override of a service or an instance, or the drain of a host.", .shared = override},
     {"Host", "A host that runs an agent.", .members = API_MEMBERS(
         {"name address", "string", NULL},
-        {"version", "null or string", "That of the agent, or <2.1. It is null while a node is older than 2.1."},
+        {"version", "string", "That of the agent."},
         {"resolver", "one of fresh failing bypassed off unknown", "The result of a lookup through its resolv.conf."},
         {"resolver_fault", "null or string", "The same for people, if it is a fault."},
         {"name_holder", "null or string", "The address of another host that has this one's name."},

@@ -75,9 +75,8 @@ struct protocol_server {
     struct protocol_counts counts;
     struct conn_slot *slots; /* owned array of n_slots entries */
     uint32_t n_slots, free_slot;
-    uint64_t last_client;         /* ID of the most recently accepted client */
-    uint64_t next_auth_log_ms;    /* monotonic time before which authentication failures are not logged */
-    uint64_t next_session_log_ms; /* the same for the argument SESSION */
+    uint64_t last_client;      /* ID of the most recently accepted client */
+    uint64_t next_auth_log_ms; /* monotonic time before which authentication failures are not logged */
     struct list dirty, watching, lingering;
     struct admission admission;
     struct handshakes handshakes;

@@ -8,11 +8,10 @@
 #include "base/log.h"
 #include "api/resp/io/server_private.h"
 
-#define AUTH_LOG_MS    1000  /* minimum interval between log lines about failed authentication */
-#define SESSION_LOG_MS 60000 /* minimum interval between warnings about the argument SESSION */
-#define PRE_AUTH_MAX   4096  /* request size limit before authentication; enough for AUTH or HELLO */
-#define SLICE_REQUESTS 32    /* requests per slice; a read command ends the slice */
-#define ERROR_ROOM     1024  /* extra output bytes for the error that replaces an oversized reply */
+#define AUTH_LOG_MS    1000 /* minimum interval between log lines about failed authentication */
+#define PRE_AUTH_MAX   4096 /* request size limit before authentication; enough for AUTH or HELLO */
+#define SLICE_REQUESTS 32   /* requests per slice; a read command ends the slice */
+#define ERROR_ROOM     1024 /* extra output bytes for the error that replaces an oversized reply */
 
 /* If the reply that starts at offset `mark` overflowed the buffer, replaces it with an error reply. */
 static void replace_oversized_reply(struct conn *c, struct buf *out, size_t mark)
@@ -154,22 +153,6 @@ static void count_auth_failure(struct conn *c)
               LOG_NUM(server->counts.auth_failures), NULL);
 }
 
-/* Warns about a REGISTER with SESSION, at most once per SESSION_LOG_MS for the whole server. */
-static void log_session_argument(struct conn *c, const struct event *ev)
-{
-    struct protocol_server *server = c->server;
-    uint64_t now_ms = server->shared.time->mono_ms;
-    char peer[CONN_PEER_MAX];
-
-    if (now_ms < server->next_session_log_ms)
-        return;
-    server->next_session_log_ms = now_ms + SESSION_LOG_MS;
-    log_event(LOG_LEVEL_WARN, "argument_removed", "argument", "SESSION", "client", conn_peer(c, peer), "service",
-              ev->service, "id", ev->id, "impact",
-              "the instance outlasts its connection until its lease ends, or indefinitely if it is permanent", "remedy",
-              "register with a check or a short lease", NULL);
-}
-
 /* Updates the server's list of watchers after a request has started, replaced or ended a watch. */
 static void update_watchers(struct conn *c)
 {
@@ -219,8 +202,6 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
         return;
     }
     if (outcome == COMMAND_EVENT) {
-        if (call.event.type == EVENT_REGISTER && call.has_session_argument)
-            log_session_argument(c, &call.event);
         c->has_written = true;
         run_event(c, &call.event);
         return;

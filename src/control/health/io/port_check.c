@@ -58,7 +58,8 @@ static bool find_path(const struct port_check *p, enum port_listener listener, c
                     ip_endpoint_text(&p->endpoints[0], endpoint), listener == LISTENER_UDP ? "udp" : "tcp") < PATH_MAX;
 }
 
-void port_check_learn(struct port_check *p, enum port_listener listener)
+/* Sets p->listener, and remembers it. Logs a failure. */
+static void learn_listener(struct port_check *p, enum port_listener listener)
 {
     char path[PATH_MAX], directory[PATH_MAX];
     p->listener = listener;
@@ -69,6 +70,12 @@ void port_check_learn(struct port_check *p, enum port_listener listener)
     (void)mkdir(directory, 0700);                           /* file_replace reports a failure. */
     if (file_replace(path, "", 0, 0600, FILE_NO_SYNC) != 0) /* Waiting for the disk would delay the renewals. */
         log_event(LOG_LEVEL_WARN, "state_not_saved", "path", path, "reason", strerror(errno), NULL);
+}
+
+void port_check_assume_listener(struct port_check *p)
+{
+    if (p->listener == LISTENER_NONE)
+        learn_listener(p, p->is_udp ? LISTENER_UDP : LISTENER_TCP);
 }
 
 static enum port_listener recall_listener(const struct port_check *p)
@@ -204,7 +211,7 @@ static enum port_event judge(struct port_check *p, const struct own_endpoints *o
         enum port_event event = apply_result(p, false, "a program listens on the port", now_ms);
         if (p->listener != LISTENER_NONE)
             return event;
-        port_check_learn(p, found);
+        learn_listener(p, found);
         return PORT_LEARNED;
     }
 

@@ -53,8 +53,8 @@ bool port_check_init(struct port_check *p, const char *address, uint16_t port, b
 /* Does the same for a new definition, which must also have no check. `p` is zeroed, or that of the previous one, which
  * continues if the address and the port are the same. A port that `state_path` remembers has had a listener. */
 bool port_check_define(struct port_check *p, const struct instance_spec *d, const char *state_path);
-/* Sets p->listener, and remembers it. Logs a failure. */
-void port_check_learn(struct port_check *p, enum port_listener listener);
+/* Lets the port count as one that has had a listener, and remembers that. */
+void port_check_assume_listener(struct port_check *p);
 /* Probes the port, and sets p->due_ms. Blocks for at most 10 ms for each address. */
 enum port_event port_check_probe(struct port_check *p, struct port_scan *scan, uint64_t now_ms);
 /* Tries a TCP connection, on whichever host, which the program does not see. Returns FAILURE_REFUSED if each address

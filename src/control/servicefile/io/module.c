@@ -117,7 +117,7 @@ static int parse(struct services *v, const char *name, const char *text, size_t 
     if (out->commands != NULL)
         buf_printf(warnings, "%s: the server leaves this file to the agent, which alone runs checks with args\n", name);
 
-    /* The agent rejects such a file. Release 2.1 has served it here, so it must stay in effect. */
+    /* The agent rejects such a file. The server only warns, so that an upgrade cannot remove the services in it. */
     struct err cause;
     for (size_t i = 0; rc == 0 && i < out->n; i++)
         if (port_check_verify_option(spec_meta(out->items[i].spec, PORT_CHECK_KEY), &cause) != 0)

@@ -11,7 +11,7 @@
  *                    address, port, weight, priority, lease_ms (0 if permanent), attributes (tags, metadata, ports and
  *                    checks as in model/spec/spec_text.h, or NULL); the key is SERVICE/ID in folded form
  *     hold           service, id, until_ms (wall clock): IDs blocked from re-registration by DEREGISTER ... HOLD.
- *                    A NUL and the drain_author may follow the ID, because 1.2 would refuse another column.
+ *                    A NUL and the drain_author may follow the ID.
  *     static_health  service, id, state, draining, check_tags: health of static instances, which are not in `instance`
  *     kv             value: the key-value state of model/registry/kv.h
  *     total          n_rows, sum, last_commit: the struct sqlite_total that the key names, and the number of the

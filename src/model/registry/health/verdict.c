@@ -1,5 +1,5 @@
 /* Data flows one way: from the results of checks to evidence, and from there to a verdict, which is stored together
- * with that evidence. verdict_complete goes back, for what an older release has written. */
+ * with that evidence. verdict_complete goes back, for a record without evidence. */
 #include "model/registry/health/verdict.h"
 
 #include "model/registry/cluster/host.h"
@@ -9,30 +9,7 @@
 #include "model/registry/lease/overdue.h"
 #include "model/registry/quota/enforce.h"
 
-/* ── older releases ── */
-
-void registry_set_nodes(struct registry *r, const struct node_list *nodes)
-{
-    r->nodes = nodes;
-}
-
-bool registry_may_use(const struct registry *r, enum feature feature)
-{
-    return nodes_may_use(r->nodes, feature);
-}
-
-static bool may_record_evidence(const struct instance *i)
-{
-    return registry_may_use(const_service_entry_of(i->service)->registry, FEATURE_EVIDENCE);
-}
-
-/* All nodes must make the same choice, so the rule of 1.2 applies while one of them has that release. */
-static struct verdict downgrade(struct verdict v)
-{
-    if (v.finding == FINDING_UNSTEADY)
-        return verdict_of(v.state, FINDING_NONE);
-    return verdict_of(v.state, v.finding == FINDING_ERROR ? FINDING_FAILING : v.finding);
-}
+/* ── records without evidence ── */
 
 static enum check_outcome implied_outcome(const struct instance *i, struct verdict v, size_t k)
 {
@@ -89,7 +66,7 @@ struct verdict verdict_build(const struct instance *i, const struct instance_spe
         v.state = STATE_CRITICAL;
     else
         v.state = ev->has_warning ? STATE_WARNING : STATE_PASSING;
-    return may_record_evidence(i) ? v : downgrade(v);
+    return v;
 }
 
 struct verdict verdict_of_dead_node(const struct instance *i)
@@ -97,7 +74,7 @@ struct verdict verdict_of_dead_node(const struct instance *i)
     struct verdict v = plain_verdict(STATE_CRITICAL);
     for (size_t k = 0; k < instance_n_check_specs(i); k++) {
         stored_outcome_add(&v.evidence, k, CHECK_OUTCOME_NONE);
-        v.evidence.is_recorded = may_record_evidence(i);
+        v.evidence.is_recorded = true;
     }
     return v;
 }

@@ -8,8 +8,7 @@
  * passing, warning, critical or held. It has nothing that another node of the cluster would not know. */
 struct verdict verdict_build(const struct instance *i, const struct instance_spec *spec, const struct evidence *ev,
                              uint64_t now_ms);
-/* Returns `v` with the evidence that it implies, if it has none of its own. This converts the records and messages of
- * releases before 2.0. */
+/* Returns `v` with the evidence that it implies, if it has none of its own. */
 struct verdict verdict_complete(const struct instance *i, struct verdict v);
 /* Returns the verdict for an instance whose node is down, so that none of its checks has a result. */
 struct verdict verdict_of_dead_node(const struct instance *i);

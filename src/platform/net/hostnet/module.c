@@ -79,8 +79,8 @@ static bool choose_address(struct hostnet_monitor *m)
     return default_address_update(&m->address, &m->current, &options);
 }
 
-/* Version 2.0 disregarded the listeners. A server that has run it keeps its address, because a new one would change
- * IDs and drop drains. The first start of a later version leaves that address, or none, in a file. */
+/* Loads the default address that the server keeps, because a new one would change IDs and drop drains. The first start
+ * writes the file: empty for a new server, and with the address that the routes alone give for an existing store. */
 static void load_kept_address(struct hostnet_monitor *m)
 {
     char path[PATH_MAX], text[ADDRESS_TEXT_MAX] = "";

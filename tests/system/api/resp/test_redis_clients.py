@@ -313,7 +313,6 @@ def test_python_example_of_the_man_page_outlasts_a_restart(server):
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as program:
         try:
             wait_until(lambda: s.query_records("web.service.local") == ["10.0.0.5"], what="it registers")
-            assert "argument_removed" not in s.log()
             s.stop()
             assert program.stdout.readline().startswith("cannot register:")
             s.start()

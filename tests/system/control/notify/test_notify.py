@@ -202,7 +202,7 @@ def test_state_of_an_unknown_version_is_reported_and_left_unchanged(server, firs
     assert sorted(saved) == ["all/notify/ops/00", "history/0000000000"]
     assert all(value.startswith(b"version 1\n") for value in saved.values())
     unknown = {key: value.replace(b"version 1\n", first_line) for key, value in saved.items()}
-    unknown["all/silence/db"] = first_line + b"9999999999999999 as in release 1.0"
+    unknown["all/silence/db"] = first_line + b"9999999999999999 without an author"
     with store_file.edit(s.path("registry.db")) as db:
         db.executemany("INSERT OR REPLACE INTO kv (key, value) VALUES (?, ?)", unknown.items())
 
@@ -225,7 +225,7 @@ def test_silence_of_an_unknown_version_replaces_the_known_one(cluster):
     """Otherwise the leader would delete the key when the silence that it knows expires."""
     c = cluster(nodes=2)
     key = "/rollcall/state/all/silence/web"
-    c.etcd.ctl("put", key, "version 1\n9999999999999999 as in release 1.0")
+    c.etcd.ctl("put", key, "version 1\n9999999999999999 without an author")
     wait_until(lambda: all(node.call("SILENCE") for node in c), what="all nodes have the silence")
     c.etcd.ctl("put", key, "version 2\nforever")
     for node in c:

@@ -1,5 +1,5 @@
-"""Two inputs that releases up to 2.0 stored and then crashed on: a service name with consecutive dots, and the own
-drain of a token whose name ends with several numbers. Stored data reaches every node, and outlasts a restart."""
+"""Two inputs that are easy to mishandle: a service name with consecutive dots, and the own drain of a token whose name
+ends with several numbers. Stored data reaches every node, and outlasts a restart."""
 
 import json
 
@@ -185,19 +185,6 @@ def test_previous_release_loads_the_own_drain(server, previous_release, tmp_path
     s.use_programs(previous_release)
     tokens.register(s.restart())
     assert tokens.drained(s) == [TOKENS[0]]
-
-
-def test_malformed_drain_is_discarded(server, tmp_path):
-    """It was never acknowledged, so it must not take effect after an upgrade."""
-    tokens = Tokens(tmp_path)
-    s = server(options={**SQLITE, **tokens.options})
-    tokens.register(s)
-    tokens.cli(s, "shop-v2.1", "drain", "--self")
-    s.stop()
-    with store_file.edit(s.path("registry.db")) as db:
-        db.execute("UPDATE setting SET key = replace(key, 'shop-v2@', 'shop-v2.1@')")
-    assert tokens.drained(s.start()) == []
-    assert s.restart().log().count("drain_discarded") == 1
 
 
 def test_malformed_drain_is_ignored_in_a_cluster(cluster, tmp_path):

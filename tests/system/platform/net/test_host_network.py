@@ -291,7 +291,7 @@ def test_a_server_that_starts_to_listen_on_a_private_network_gives_out_that_addr
 def test_a_server_upgraded_from_2_0_keeps_the_public_address_until_told_otherwise(host, start, is_graceful):
     host.ip(*TWO_NETWORKS)
     s = start(dns=f"127.0.0.1:5300,{PRIVATE}:53", registry="127.0.0.1:5380", http=None)
-    os.remove(s.path("kept-address"))  # Release 2.0 did not write it.
+    os.remove(s.path("kept-address"))
     host.ip("link set eth1 down")  # as a VPN that comes up later
     (s.replace if is_graceful else s.restart)()
     host.ip("link set eth1 up")

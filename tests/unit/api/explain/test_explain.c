@@ -259,10 +259,10 @@ static void containers_on_different_hosts_must_not_share_an_address(void **state
     add("cache", (struct test_instance){.id = "file-app2", .address = "172.17.0.3"});
     explain("web");
     expect("\"warnings\":[]");
-    notify_add_container(&f, "db", "b-app2", "172.17.0.3", "stopping container b on app2");
+    notify_add_container(&f, "db", "b-app2", "172.17.0.3", "container b on app2");
     notify_add_container(&f, "db", "c-app2", "172.17.0.4", "container c on app2");
     explain("web");
-    expect("\"warnings\":[\"web (container b on app1) and db (stopping container b on app2) both have the "
+    expect("\"warnings\":[\"web (container b on app1) and db (container b on app2) both have the "
            "address 172.17.0.3, so clients may reach the wrong one. Publish their ports.\"]");
     access_login(&client, tokens, "0123456789abcdef-shop");
     explain("web");

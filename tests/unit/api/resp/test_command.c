@@ -185,12 +185,12 @@ static void services_are_listed_with_their_states(void **state)
     expect_start("REGISTER User_Service 10.0.0.5 80 ID a\nREGISTER user-service 10.0.0.6 80 CHECK \"ttl 5s\"\n",
                  "*3\r\n");
     expect("LIST\n",
-           "*1\r\n*14\r\n$4\r\nname\r\n$12\r\nUser_Service\r\n$10\r\nregistered\r\n:2\r\n$6\r\nserved\r\n:1\r\n"
+           "*1\r\n*12\r\n$4\r\nname\r\n$12\r\nUser_Service\r\n$10\r\nregistered\r\n:2\r\n$6\r\nserved\r\n:1\r\n"
            "$6\r\nstates\r\n*4\r\n$8\r\nstarting\r\n:1\r\n$7\r\npassing\r\n:1\r\n$8\r\nrevision\r\n:1002\r\n"
-           "$13\r\nprotection_ms\r\n:0\r\n$9\r\nspillover\r\n*0\r\n");
+           "$9\r\nspillover\r\n*0\r\n");
     expect("LIST nobody\n", "*0\r\n");
     expect_start("LIST user_service CONSISTENT\n", "*2\r\n");
-    expect_start("LIST CONSISTENT\n", "*1\r\n*14\r\n");
+    expect_start("LIST CONSISTENT\n", "*1\r\n*12\r\n");
 }
 
 static void drain_and_report_change_state(void **state)
@@ -221,21 +221,6 @@ static void pick_returns_a_served_instance(void **state)
     expect("PICK web\n", "*3\r\n$8\r\n10.0.0.5\r\n:80\r\n$1\r\na\r\n");
     expect("PICK web TAG v1 PORT m\n", "*3\r\n$8\r\n10.0.0.5\r\n:9\r\n$1\r\na\r\n");
     expect_start("DRAIN web a\nPICK web\n", ":7\r\n-UNAVAILABLE ");
-}
-
-static void the_argument_session_leaves_an_ordinary_lease(void **state)
-{
-    expect_start("REGISTER web 10.0.0.5 80 session ID a\n", "*3");
-    expect_start("REGISTER web 10.0.0.6 80 ID renews TTL 0 SESSION RENEW_TIMEOUT 10\n", "*3");
-    expect_start("REGISTER web 10.0.0.7 80 ID idle TTL 0 SESSION\n", "*3");
-    expect_start("REGISTER web 10.0.0.8 80 ID session TTL 0 RENEW_TIMEOUT 10\n", "*3");
-    protocol_reconnect(&f);
-    protocol_advance(&f, 29000);
-    expect("RENEW web a\nRENEW web renews\n", ":30\r\n:30\r\n");
-    protocol_advance(&f, 31000);
-    expect_start("RENEW web a\n", "-NOLEASE");
-    expect_start("RENEW web renews\n", "-NOLEASE");
-    expect("RENEW web idle\nRENEW web session\n", ":0\r\n:0\r\n");
 }
 
 static void replies_keep_the_order_of_requests(void **state)
@@ -542,7 +527,6 @@ static void only_a_holder_that_leaves_the_lease_to_the_server_is_a_keeper(void *
     static const char *const others[] = {
         "REGISTER web 10.0.0.5 80 ID a\n",
         "REGISTER web 10.0.0.5 80 ID a HOLDER h TTL 30s\n",
-        "REGISTER web 10.0.0.5 80 ID a HOLDER h SESSION\n",
     };
     use_token("web");
     for (size_t i = 0; i < ARRAY_LEN(others); i++) {
@@ -629,7 +613,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(drain_and_report_change_state, setup, teardown),
         cmocka_unit_test_setup_teardown(hold_blocks_reregistration, setup, teardown),
         cmocka_unit_test_setup_teardown(pick_returns_a_served_instance, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_argument_session_leaves_an_ordinary_lease, setup, teardown),
         cmocka_unit_test_setup_teardown(replies_keep_the_order_of_requests, setup, teardown),
         cmocka_unit_test_setup_teardown(errors_describe_expected_input, setup, teardown),
         cmocka_unit_test_setup_teardown(redis_client_commands_are_supported, setup, teardown),

@@ -621,7 +621,7 @@ static void crash_names_its_container(void **state)
     static const char *const reasons[] = {"container web1 on app1", "container web1 on app1",
                                           "container web1 on app1, 3 times in a row"};
     for (size_t i = 0; i < 3; i++) {
-        notify_add_container(&f, "web", "a", "10.0.0.1", "stopping container web1 on app1");
+        notify_add_container(&f, "web", "a", "10.0.0.1", "container web1 on app1");
         crash("a");
         assert_string_equal(latest("a")->reason, reasons[i]);
     }

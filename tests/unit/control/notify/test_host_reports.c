@@ -102,7 +102,7 @@ static void start_agents(size_t n)
 {
     for (; w.n_agents < n; w.n_agents++) {
         struct agent *a = &w.agents[w.n_agents];
-        *a = (struct agent){.version = "2.1.0", .lookup = LOOKUP_FRESH, .is_running = true};
+        *a = (struct agent){.version = "2.2.0", .lookup = LOOKUP_FRESH, .is_running = true};
         snprintf(a->name, sizeof(a->name), "app%u", (uint16_t)w.n_agents);
         snprintf(a->holder, sizeof(a->holder), "h%07u", (uint16_t)w.n_agents);
         snprintf(a->address, sizeof(a->address), "10.1.%u.%u", (uint8_t)(w.n_agents / 250),
@@ -174,7 +174,7 @@ static int setup(void **state)
     memset(&w, 0, sizeof(w));
     notify_fixture_init(&w.f, 1, "[notify ops]\ntype = syslog\nrepeat_interval = 0\n");
     w.self.name = "a";
-    w.nodes = (struct node_list){.self = &w.self, .feature_level = FEATURE_LEVEL_OWN};
+    w.nodes = (struct node_list){.self = &w.self};
     kv_init(&w.store);
     restart(false);
     return 0;
@@ -298,7 +298,7 @@ static void an_upgrade_is_paced_and_a_reconnect_writes_nothing(void **state)
     run(MINUTE_S);
     assert_int_equal(w.n_writes, 0);
     for (size_t i = 0; i < FLEET; i++) {
-        w.agents[i].version = "2.1.1";
+        w.agents[i].version = "2.2.1";
         report(&w.agents[i]);
     }
     run(1);
@@ -333,22 +333,7 @@ static void other_nodes_know_a_host_by_its_instances_or_for_a_day(void **state)
     w.agents[0].is_running = w.agents[1].is_running = false; /* They use another node. */
     skip_hours(25);
     run(2 * MINUTE_S);
-    assert_listed("app0 2.1.0;");
-}
-
-static void an_agent_that_goes_back_to_2_0_raises_nothing(void **state)
-{
-    start_agents(1);
-    add_instance(&w.agents[0], "a");
-    set_lookups(LOOKUP_FAILING);
-    run(90);
-    assert_one_message("degraded");
-    const struct reporter from = reporter_of(&w.agents[0]);
-    w.agents[0].is_running = false;
-    host_reports_expect(w.reports, &from);
-    run(2 * MINUTE_S);
-    assert_one_message("removed");
-    assert_listed("app0 <2.1;");
+    assert_listed("app0 2.2.0;");
 }
 
 static void a_shared_name_alerts_unless_one_machine_replaces_the_other(void **state)
@@ -421,7 +406,7 @@ static void one_token_cannot_take_all_room(void **state)
 {
     char holder[16];
     const char *name_holder;
-    const struct host_report r = {"app", "10.0.0.1", "2.1.0", LOOKUP_OFF, false};
+    const struct host_report r = {"app", "10.0.0.1", "2.2.0", LOOKUP_OFF, false};
     struct reporter from = {.token = "greedy", .host = "10.0.0.1", .holder = holder};
     int rc = 0;
     for (unsigned n = 0; rc == 0 && n <= HOST_REPORTS_MAX / 2; n++) {
@@ -449,7 +434,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(an_upgrade_is_paced_and_a_reconnect_writes_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(a_dead_host_ends_its_alert_and_is_deleted, setup, teardown),
         cmocka_unit_test_setup_teardown(other_nodes_know_a_host_by_its_instances_or_for_a_day, setup, teardown),
-        cmocka_unit_test_setup_teardown(an_agent_that_goes_back_to_2_0_raises_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(a_shared_name_alerts_unless_one_machine_replaces_the_other, setup, teardown),
         cmocka_unit_test_setup_teardown(a_node_without_saved_alerts_lists_a_shared_name_at_once, setup, teardown),
         cmocka_unit_test_setup_teardown(a_second_agent_on_another_address_of_the_host_is_no_conflict, setup, teardown),

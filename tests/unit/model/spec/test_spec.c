@@ -143,12 +143,6 @@ static void test_ip_addresses_differ_from_names(void **state)
     assert_false(address_is_ip(""));
 }
 
-static void test_source_origin(void **state)
-{
-    assert_string_equal(attribute_source_origin(SOURCE_STOPPING "container a on b"), "container a on b");
-    assert_string_equal(attribute_source_origin("container a on b"), "container a on b");
-}
-
 static void test_numbers(void **state)
 {
     static const char *const bad_ports[] = {"", "65536", "99999999999", "-1", "80 ", " 80", "http", "8o", "+80"};
@@ -707,7 +701,6 @@ int main(void)
         cmocka_unit_test(test_defaults),
         cmocka_unit_test(test_addresses),
         cmocka_unit_test(test_ip_addresses_differ_from_names),
-        cmocka_unit_test(test_source_origin),
         cmocka_unit_test(test_numbers),
         cmocka_unit_test(test_ids),
         cmocka_unit_test(test_service_names),

@@ -39,10 +39,9 @@ static int teardown(void **state)
     return 0;
 }
 
-static void join_cluster(uint32_t feature_level)
+static void join_cluster(void)
 {
     static const struct buf no_addresses;
-    nodes.feature_level = feature_level;
     registry_set_nodes(f.registry, &nodes);
     publish_nodes(f.publisher, &nodes, &no_addresses);
 }
@@ -58,6 +57,7 @@ struct agent {
     const char *id, *name, *address;
     const char *token;
     const char *from, *at; /* The addresses of the connection and of the instance, if they differ from the host's. */
+    bool is_simultaneous;  /* The node has not seen the other claims, so this one gets no rank. */
 };
 
 /* Registers an instance of web as an agent does. It has no port to probe, so it fails once its client is silent. */
@@ -79,7 +79,10 @@ static void add(struct agent a)
                             .host_name = a.name,
                             .host_address = a.address};
     struct instance_spec *d;
-    assert_int_equal(publish_spec_new(f.publisher, "web", &in, &d, NULL), 0);
+    if (a.is_simultaneous)
+        assert_int_equal(spec_new(&in, &spec_default_limits, &d, NULL), 0);
+    else
+        assert_int_equal(publish_spec_new(f.publisher, "web", &in, &d, NULL), 0);
     store(d);
     spec_unref(d);
 }
@@ -218,7 +221,7 @@ static void client_cannot_name_the_address_of_another_host(void **state)
 
 static void only_its_own_host_has_the_name_and_address_of_a_server(void **state)
 {
-    join_cluster(FEATURE_LEVEL_2_0);
+    join_cluster();
     ADD("a", "NORTH", "10.6.6.6");
     ADD("b", "evil", "10.0.9.1", .from = "10.6.6.7", .at = "10.6.6.7");
     assert_string_equal(reverse("10.6.6.6"), "");
@@ -301,20 +304,6 @@ static void only_reverse_names_out_of_zone_go_to_the_forwarder(void **state)
     }
 }
 
-static void reverse_names_and_ranks_wait_for_all_nodes(void **state)
-{
-    join_cluster(FEATURE_LEVEL_1_2);
-    ADD("a", "app", "10.0.0.1");
-    ADD("b", "app", "10.0.0.2");
-    assert_null(attribute_text(registry_find(f.registry, "web", "b")->spec, ATTRIBUTE_HOST_RANK));
-    assert_string_equal(answers("app.node.test", DNS_A), "10.0.0.1");
-    assert_string_equal(reverse("10.0.0.1"), "");
-    nodes.feature_level = FEATURE_LEVEL_2_0;
-    assert_named("app", "10.0.0.1");
-    nodes.feature_level = FEATURE_LEVEL_1_2;
-    assert_string_equal(reverse("10.0.0.1"), "");
-}
-
 static const char *const few_names[] = {"a", "b", "c"};
 static const char *const few_addresses[] = {"10.0.0.1", "10.0.0.2", "10.0.0.3"};
 
@@ -336,14 +325,12 @@ static void order_of_loading_does_not_matter(void **state)
     for (int round = 0; round < 100; round++) {
         struct instance_spec *specs[ARRAY_LEN(ids)];
         struct buf before = {0}, after = {0};
-        if (round % 2 == 0) /* Without ranks, all claims seem to be simultaneous. */
-            join_cluster(FEATURE_LEVEL_1_2);
         for (size_t k = 0; k < ARRAY_LEN(ids); k++) {
             ADD(ids[k], few_names[rng_below(&rng, 3)], few_addresses[rng_below(&rng, 3)],
-                .token = tokens[rng_below(&rng, 3)], .from = few_addresses[rng_below(&rng, 3)], .at = "172.17.0.2");
+                .token = tokens[rng_below(&rng, 3)], .from = few_addresses[rng_below(&rng, 3)], .at = "172.17.0.2",
+                .is_simultaneous = round % 2 == 0);
             specs[k] = spec_ref(registry_find(f.registry, "web", ids[k])->spec);
         }
-        nodes.feature_level = FEATURE_LEVEL_2_0;
         describe_hosts(&before);
         dns_fixture_fini(&f);
         start();
@@ -417,7 +404,6 @@ int main(void)
         TEST(zone_files_come_first),
         TEST(reverse_zone_alone_has_no_targets),
         TEST(only_reverse_names_out_of_zone_go_to_the_forwarder),
-        TEST(reverse_names_and_ranks_wait_for_all_nodes),
         TEST(order_of_loading_does_not_matter),
         TEST(work_per_host_does_not_grow_with_the_fleet),
         TEST(work_does_not_grow_with_the_source_addresses_of_one_host),

@@ -198,7 +198,7 @@ static void digests_name_the_settings_that_differ(void **state)
 }
 
 /* An upgrade must not make every named section look different from that of the older nodes. */
-static void digest_of_a_section_is_that_of_the_first_release(void **state)
+static void digest_of_a_section_is_that_of_the_previous_release(void **state)
 {
     struct buf digest = {0};
     write_digest("[service web]\nttl = 3\n", &digest);
@@ -238,7 +238,7 @@ int main(void)
         cmocka_unit_test(stored_form_starts_with_a_version),
         cmocka_unit_test(proposal_does_not_leak),
         cmocka_unit_test(digests_name_the_settings_that_differ),
-        cmocka_unit_test(digest_of_a_section_is_that_of_the_first_release),
+        cmocka_unit_test(digest_of_a_section_is_that_of_the_previous_release),
         cmocka_unit_test(many_sections_share_a_line_of_the_digest),
         cmocka_unit_test(digest_of_tokens_ignores_layout_and_order),
     };
