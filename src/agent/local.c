@@ -1,4 +1,5 @@
-/* Copies one instance of this host, and derives what the agent registers for it and which checks the agent runs.
+/* Copies a service instance that the agent has found on this host, and derives its registration and the health checks
+ * that the agent runs.
  *
  * For the server, each check that the agent runs becomes a delegated check (agent:NAME) at the same position, so that
  * its tag, name and notes still apply. The health that the source knows follows as one more. */

@@ -1,5 +1,5 @@
-/* One instance of this host, and the two specs that are derived from what its source has stated: the one that the
- * server gets, and the one whose checks the agent runs. */
+/* Holds a service instance that the agent has found on this host, and derives its registration and the health checks
+ * that the agent runs. */
 #ifndef AGENT_LOCAL_H
 #define AGENT_LOCAL_H
 

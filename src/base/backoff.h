@@ -1,4 +1,5 @@
-/* Exponential backoff. Clients use it through base/io/backoff.h. */
+/* Computes the delays between retries, with exponential backoff and jitter. Clients use it through
+ * base/io/backoff.h. */
 #ifndef BASE_BACKOFF_H
 #define BASE_BACKOFF_H
 

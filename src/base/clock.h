@@ -1,4 +1,5 @@
-/* Time values and their formatting. The functions that read a clock are in base/io/clock.h. */
+/* Declares the event loop's time values and the clock that times leases, and formats and parses timestamps. The
+ * functions that read a clock are in base/io/clock.h. */
 #ifndef BASE_CLOCK_H
 #define BASE_CLOCK_H
 

@@ -1,5 +1,6 @@
-/* All differences between the oldest libraries that configure accepts and current ones. Include this header after that
- * of the library. Each section can go when configure's minimum passes its version.
+/* Lets the code build with old versions of its libraries, such as OpenSSL, by defining what they lack. All differences
+ * between the oldest versions that configure accepts and current ones are here. Include this header after that of the
+ * library. Each section can go when configure's minimum passes its version.
  *
  * Where a feature of a newer library has a substitute that works with all versions, the code uses only the substitute:
  * see platform/net/curl_loop.h for name lookups, and tls_share_ca_store for cached CA certificates. */

@@ -1,4 +1,5 @@
-/* Files that are compiled into a program. src/base/embed generates an array of them, terminated by a NULL name. */
+/* Declares the struct for a data file, such as a part of the web page, whose contents are compiled into a program.
+ * src/base/embed generates an array of them, terminated by a NULL name. */
 #ifndef BASE_EMBED_H
 #define BASE_EMBED_H
 

@@ -1,4 +1,5 @@
-/* A queue that divides a limited number of slots among tokens, and each token's slots among its services.
+/* A fair queue that divides a limited number of slots for work, such as health checks, among access tokens and then
+ * among each token's services.
  *
  * Tokens take turns, as do the services of a token; the items of one service are FIFO. Running work cannot be
  * preempted, so each share may take only a part of what the others have left (docs/design/health.md).

@@ -1,4 +1,5 @@
-/* Hashes unpadded input. A partial last block is copied and zero-padded, so the result equals that of hash_padded. */
+/* Computes the keyed 64-bit hash of a byte string of any length. A partial last block is copied and zero-padded, so the
+ * result equals that of hash_padded. */
 #include "base/hash.h"
 
 static uint64_t load64(const uint8_t *p)

@@ -1,4 +1,4 @@
-/* The JSON writer. Constant keys are written verbatim; all other strings are escaped. */
+/* Writes JSON text to a buffer. Constant keys are written verbatim; all other strings are escaped. */
 #include "base/json.h"
 
 #include <inttypes.h>

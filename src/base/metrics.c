@@ -1,5 +1,5 @@
-/* Renders metric tables. Output is written row by row, which keeps the samples of a metric together as Prometheus
- * requires. */
+/* Writes the server's metrics as the reply to INFO, in the Prometheus text format, and as lists for the man pages.
+ * Output is written row by row, which keeps the samples of a metric together as Prometheus requires. */
 #include "base/metrics.h"
 
 #include <ctype.h>

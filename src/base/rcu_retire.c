@@ -1,5 +1,5 @@
-/* Collects objects in batches, to be freed after an RCU grace period. A batch is an intrusive list. Object sizes come
- * from malloc_usable_size, so objects do not have to store them. */
+/* Collects objects that reader threads may still be using into batches, which are freed after an RCU grace period. A
+ * batch is an intrusive list. Object sizes come from malloc_usable_size, so objects do not have to store them. */
 #include "base/rcu_retire.h"
 
 #include <malloc.h>

@@ -1,4 +1,4 @@
-/* Starts and supervises a child process.
+/* Starts, signals and reaps the program that `rollcall run` or `rollcall export` runs.
  *
  * The child gets its own process group. Otherwise Ctrl-C, which signals the whole foreground group, would stop it
  * before it is drained. It receives SIGTERM if the parent dies, because its lease is then no longer renewed.

@@ -1,4 +1,4 @@
-/* A child process, such as the program that `rollcall run` supervises. */
+/* Starts, signals and reaps the program that `rollcall run` or `rollcall export` runs. */
 #ifndef CLI_CHILD_H
 #define CLI_CHILD_H
 

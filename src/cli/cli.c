@@ -1,4 +1,4 @@
-/* Helpers shared by the CLI commands; see cli.h. */
+/* Sends the requests of the CLI commands to the server, and checks and prints the replies. */
 #include "cli/cli.h"
 
 #include <stdio.h>

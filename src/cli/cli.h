@@ -1,5 +1,5 @@
-/* The table of commands, and their requests to the server. Functions that return int without a struct err return an
- * exit status and print any error to stderr. */
+/* Declares the table of CLI commands, and the helpers with which they send requests to the server and print replies.
+ * Functions that return int without a struct err return an exit status and print any error to stderr. */
 #ifndef CLI_CLI_H
 #define CLI_CLI_H
 

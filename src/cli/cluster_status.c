@@ -1,5 +1,5 @@
-/* Tables of cluster nodes and etcd members, with warnings. etcd rejects writes when it reaches its quota, which is
- * inevitable without compaction, so the warnings start well before that. */
+/* Prints the cluster's nodes and etcd members as tables, with warnings about their state. etcd rejects writes when it
+ * reaches its quota, which is inevitable without compaction, so the warnings start well before that. */
 #include "config.h" /* _GNU_SOURCE */
 #include "cli/cluster_status.h"
 

@@ -1,4 +1,3 @@
-/* Converts protocol replies to JSON; see json.h. */
 #include "cli/json.h"
 
 struct json json_line(struct buf *out)

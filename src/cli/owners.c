@@ -1,5 +1,6 @@
-/* Completes a list of instances with the details that only their owners in the cluster know. It sends the same LIST to
- * every node that owns one of the instances, and merges the entries that the node owns.
+/* Completes the instance list of `rollcall ls` with lease times and check results from the cluster nodes that own the
+ * instances. It sends the same LIST to every node that owns one of the instances, and merges the entries that the node
+ * owns.
  *
  * If a node is unreachable, is stalled or rejects the password, its instances are shown without a remaining lease time.
  * The essential data is already in the list, so the timeout is short. */

@@ -1,5 +1,5 @@
-/* A cluster node knows the lease times and check results of only the instances that it owns. This module fetches the
- * rest from the other nodes. */
+/* Fetches the lease times and check results of instances from the cluster nodes that own them, for `rollcall ls`. No
+ * other node knows these details. */
 #ifndef CLI_OWNERS_H
 #define CLI_OWNERS_H
 

@@ -1,4 +1,5 @@
-/* Synchronous signal handling; see signals.h. The saved mask is a global because it belongs to the whole process. */
+/* Lets CLI commands block signals and wait for them synchronously. The saved mask is a global because it belongs to the
+ * whole process. */
 #include "cli/signals.h"
 
 #include <errno.h>

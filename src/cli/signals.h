@@ -1,4 +1,4 @@
-/* Synchronous signal handling. Signals are blocked and then fetched one at a time, with a deadline. */
+/* Lets CLI commands block signals and then fetch them one at a time, with a deadline. */
 #ifndef CLI_SIGNALS_H
 #define CLI_SIGNALS_H
 

@@ -1,4 +1,5 @@
-/* Follows a WATCH stream indefinitely. After a lost connection, reconnects and resumes after the last frame. */
+/* Prints the server's stream of changes for `rollcall watch` and `rollcall events`. After a lost connection, reconnects
+ * and resumes after the last frame. */
 #ifndef CLI_STREAM_H
 #define CLI_STREAM_H
 

@@ -1,4 +1,4 @@
-/* Keeps a set of leases (lease.h) at their goals over one connection: pipelines their requests, times the renewals,
+/* Keeps a client's instances (lease.h) registered over one connection: pipelines their requests, times the renewals,
  * fails over between servers, and backs off. `rollcall run`, `register --keep` and the agent use it like this:
  *
  *     at lease_client_next_ms(&c):

@@ -1,6 +1,7 @@
-/* The address that the client registers if it is given none. With a server on another host, it is the one that
- * reaches that server. With a server on this host, it is that server's default address, so that the client and the
- * server cannot disagree. A default on loopback gives way to a better address of the connection. */
+/* Chooses the IP address under which a client registers an instance if the user gives none. With a server on another
+ * host, it is the one that reaches that server. With a server on this host, it is that server's default address, so
+ * that the client and the server cannot disagree. A default on loopback gives way to a better address of the
+ * connection. */
 #ifndef CLIENT_OWN_ADDRESS_H
 #define CLIENT_OWN_ADDRESS_H
 

@@ -1,4 +1,4 @@
-/* A recursive descent parser for RESP.
+/* Parses the server's RESP replies for a client, by recursive descent.
  *
  * The peer is untrusted, so every length is checked against a limit. A list or a string grows as it arrives instead of
  * being allocated at the announced size. */

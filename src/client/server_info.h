@@ -1,4 +1,4 @@
-/* Parses the server's INFO reply:
+/* Parses the status report that a client receives in reply to the INFO command. It has three kinds of lines:
  *
  *     # Cluster                               a heading
  *     fresh:1                                 a field

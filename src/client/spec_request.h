@@ -1,4 +1,4 @@
-/* Builds the REGISTER request for an instance spec. */
+/* Builds the REGISTER request with which a client sends an instance's definition to the server. */
 #ifndef CLIENT_SPEC_REQUEST_H
 #define CLIENT_SPEC_REQUEST_H
 

@@ -1,4 +1,5 @@
-/* Connects the three parts of a cluster node. Each has its own state, and uses only those below it:
+/* Connects the three parts of a cluster node: its membership, its store on etcd, and the health checking that it shares
+ * with other nodes. Each has its own state, and uses only those below it:
  *
  *     health/       confirmation of failed probes, and the overlay
  *     store/        the replica of etcd, and the writes to it

@@ -1,6 +1,6 @@
-/* One cluster node: a store that several nodes share through etcd. This code uses no clock, socket or thread. It
- * reaches etcd and the other nodes through function tables (platform/etcd/etcd.h, api/resp/peer.h), so tests can run a
- * whole cluster in one process on virtual time. Control thread only.
+/* Implements one node of a cluster, in which several servers share their registry through etcd. This code uses no
+ * clock, socket or thread. It reaches etcd and the other nodes through function tables (platform/etcd/etcd.h,
+ * api/resp/peer.h), so tests can run a whole cluster in one process on virtual time. Control thread only.
  *
  *     registry ──► submit: one iteration's ops ──► one transaction, with a nested one per op ──► etcd
  *     registry ◄── poll: results and remote changes, in revision order ◄── watch of the prefix ◄──┘

@@ -1,5 +1,5 @@
-/* What all parts of a cluster node have in common: the options, the clock, the log and the outcome of recent etcd
- * calls. The parts read the members directly, and change them only through these functions. */
+/* Holds what all parts of a cluster node share: the options, the clock, the log and the outcome of recent etcd calls.
+ * The parts read the members directly, and change them only through these functions. */
 #ifndef CLUSTER_CONTEXT_H
 #define CLUSTER_CONTEXT_H
 

@@ -1,5 +1,6 @@
-/* Table-driven formatting and parsing of etcd values. The input is untrusted, because any etcd client may have written
- * it. Parsing fails on a line without a value and on an invalid number.
+/* Converts between structs and the `name value` lines in which the cluster stores its records in etcd. The input is
+ * untrusted, because any etcd client may have written it. Parsing fails on a line without a value and on an invalid
+ * number.
  *
  * Fields normally appear in table order, so each line needs only one string comparison. */
 #include "cluster/fields.h"

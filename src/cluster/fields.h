@@ -1,5 +1,6 @@
-/* Formats and parses the values that a cluster stores in etcd. They consist of `name value` lines, so that
- * `etcdctl get` displays them readably. One table of fields drives both directions for each kind of value:
+/* Converts between structs and the `name value` lines in which the cluster stores its records in etcd. The format is
+ * text, so that `etcdctl get` displays the records readably. One table of fields drives both directions for each kind
+ * of value:
  *
  *     static const struct record_field rows[] = {{"owner", offsetof(struct thing, owner)},
  *                                                {"lease_ms", offsetof(struct thing, lease_ms), true}};

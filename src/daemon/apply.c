@@ -1,4 +1,4 @@
-/* Applies a configuration to the modules, the registry and the publisher, at startup and on reload. */
+/* Applies the configuration to the server's modules, its registry and its DNS names, at startup and on reload. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <stdlib.h>

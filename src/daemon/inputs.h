@@ -1,5 +1,5 @@
-/* All data read from files: configuration, zone files, password and tokens. Startup, reload and -t use the same
- * all-or-nothing loader, so they accept the same files. */
+/* Loads the files that the server reads: its configuration, zone files, password and access tokens. Startup, reload and
+ * -t use the same all-or-nothing loader, so they accept the same files. */
 #ifndef DAEMON_INPUTS_H
 #define DAEMON_INPUTS_H
 

@@ -1,4 +1,5 @@
-/* Metrics of the process, and the function that collects the metrics of all features. */
+/* Defines the server process's own metrics, such as CPU time and memory, and collects the metrics of all its
+ * features. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <stdio.h>

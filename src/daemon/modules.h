@@ -1,5 +1,5 @@
-/* Calls the callbacks of all modules; platform/sys/module.h describes each. Calls that can fail stop at the first
- * error. */
+/* Loads, starts, reconfigures and stops the server's feature modules, and passes events to them. platform/sys/module.h
+ * describes each callback. Calls that can fail stop at the first error. */
 #ifndef DAEMON_MODULES_H
 #define DAEMON_MODULES_H
 

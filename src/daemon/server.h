@@ -1,4 +1,5 @@
-/* The server process. This header is private to daemon/; features use platform/sys/module.h.
+/* Declares the state of the rollcalld process, and the functions that start, run, reload and stop it. This header is
+ * private to daemon/; features use platform/sys/module.h.
  *
  *     inputs ──► sockets ──► (privileges dropped, sandbox) ──► store, core, modules ──► workers ──► ready
  *

@@ -1,4 +1,5 @@
-/* Follows the shared settings in the registry, and validates those that a client wants to publish. */
+/* Applies changes of the configuration that all cluster nodes share through the registry, and validates a new version
+ * before a client publishes it. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/shared.h"

@@ -1,4 +1,4 @@
-/* Maintains the token set that the modules use: the configured tokens and those in the registry.
+/* Maintains the set of access tokens that the server accepts: the configured ones and those stored in the registry.
  *
  * A server that has seen a stored token stays closed, even if the store loses it. A file in the state directory
  * remembers that, because the store cannot. */

@@ -1,5 +1,5 @@
-/* Lists the modules, and gives each one the objects that it uses. A module can use those of the modules that have
- * started before it. */
+/* Lists the server's feature modules, such as DNS, HTTP and alerting, in their starting order, and gives each one its
+ * dependencies. A module can use those of the modules that have started before it. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "base/array.h"

@@ -1,5 +1,5 @@
-/* The query parser. The common case, one question and at most an OPT record, takes a fast path that scans the labels
- * and normalizes the name 16 bytes at a time. Other queries go through a general loop over all records.
+/* Parses an incoming DNS query. The common case, one question and at most an OPT record, takes a fast path that scans
+ * the labels and normalizes the name 16 bytes at a time. Other queries go through a general loop over all records.
  *
  * The packet is untrusted. Bytes beyond its length never affect the result, the question may not contain compression
  * pointers, and pointers in records are not followed, so parsing always terminates. After an error, the flags and

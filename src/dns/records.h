@@ -1,4 +1,4 @@
-/* Reads the names and records of an untrusted message, without allocating memory.
+/* Reads the names and records of an untrusted DNS message, without allocating memory.
  *
  *     struct dns_records r = {.packet = packet, .len = len, .at = end_of_question};
  *     while (dns_records_next(&r))

@@ -1,5 +1,6 @@
-/* Upstream servers and the domains that are routed to them. The forwarder and the host name resolver share these
- * types. Tables are compared with memcmp, so unused bytes must be zero. */
+/* Defines the lists of upstream DNS servers, and the table that says which of them receive the forwarded queries for
+ * each domain. The forwarder and the host name resolver share these types. Tables are compared with memcmp, so unused
+ * bytes must be zero. */
 #ifndef DNS_UPSTREAM_H
 #define DNS_UPSTREAM_H
 

@@ -1,5 +1,5 @@
-/* The intermediate list of a zone file's records. zone.c fills it, and zone_set.c validates it and builds the
- * RRsets. */
+/* Holds the list of a zone file's records between parsing and their grouping into RRsets. zone.c fills it, and
+ * zone_set.c validates it and builds the RRsets. */
 #ifndef DNS_ZONE_RECORD_H
 #define DNS_ZONE_RECORD_H
 

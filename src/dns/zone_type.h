@@ -1,4 +1,4 @@
-/* Per-type rules for the records in zone files. */
+/* Describes the fields of each DNS record type, and validates the RDATA of the records in zone files. */
 #ifndef DNS_ZONE_TYPE_H
 #define DNS_ZONE_TYPE_H
 

@@ -1,4 +1,4 @@
-/* Decides whether a running container is served, and when its port is probed.
+/* Decides whether a running container is ready to receive traffic, and when the agent probes its port.
  *
  * The port is probed only while there is doubt: until it first accepts a connection, after a stop signal that the
  * container has survived, while the engine is away, and while a better port or a second address may yet open.

@@ -1,5 +1,6 @@
-/* Names the labels that replace registrator's SERVICE_ settings. The agent does not obey those, because any
- * image could set them, and many applications use SERVICE_NAME for another purpose. */
+/* Warns when a container has SERVICE_ settings for the tool registrator, and names the rollcall labels that replace
+ * them. The agent does not obey the settings, because any image could set them, and many applications use SERVICE_NAME
+ * for another purpose. */
 #ifndef AGENT_CONTAINER_REGISTRATOR_H
 #define AGENT_CONTAINER_REGISTRATOR_H
 

@@ -1,4 +1,5 @@
-/* Translates an inspected container into the instance that stands for it. */
+/* Translates the JSON that Docker or Podman reports for a container into the service instance that the agent
+ * registers. */
 #ifndef AGENT_CONTAINER_TRANSLATE_H
 #define AGENT_CONTAINER_TRANSLATE_H
 

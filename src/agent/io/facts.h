@@ -1,4 +1,5 @@
-/* What the agent learns from its connection to the server. */
+/* Holds what the agent learns from its connection to the server, such as this host's address and the server's directory
+ * of service files. */
 #ifndef AGENT_IO_FACTS_H
 #define AGENT_IO_FACTS_H
 

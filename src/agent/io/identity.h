@@ -1,5 +1,5 @@
-/* The agent's identity, from which the suffix of its IDs is derived, and the lock that keeps a second agent from using
- * it. Use only on the event loop's thread. */
+/* Derives a stable identity that makes an agent's instance IDs unique, and locks it so that no second agent uses it.
+ * Use only on the event loop's thread. */
 #ifndef AGENT_IO_IDENTITY_H
 #define AGENT_IO_IDENTITY_H
 

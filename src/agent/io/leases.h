@@ -1,5 +1,5 @@
-/* Keeps a lease for each instance that the agent should have registered (its manifest), and logs what happens to single
- * instances. Sync the lease client only while there is a manifest. */
+/* Registers and renews each instance in the agent's list (the manifest), and logs what happens to individual instances.
+ * Sync the lease client only while there is a manifest. */
 #ifndef AGENT_IO_LEASES_H
 #define AGENT_IO_LEASES_H
 

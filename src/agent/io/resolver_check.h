@@ -1,6 +1,6 @@
-/* Tests whether the host's programs get fresh responses from a server, if `rollcall resolver enable` has run. It asks
- * the name servers of resolv.conf in order, as the C library does, or all of them with `options rotate`. It logs each
- * change of the result, and never blocks. Event loop's thread only. */
+/* Tests periodically whether DNS lookups on the agent's host get fresh responses from a rollcall server, if
+ * `rollcall resolver enable` has run. It asks the name servers of resolv.conf in order, as the C library does, or all
+ * of them with `options rotate`. It logs each change of the result, and never blocks. Event loop's thread only. */
 #ifndef AGENT_IO_RESOLVER_CHECK_H
 #define AGENT_IO_RESOLVER_CHECK_H
 

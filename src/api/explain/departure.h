@@ -1,5 +1,5 @@
-/* Finds and describes the deregistration that has left a service without instances. It raises no alert, so only the
- * change log remembers it. */
+/* Explains why a service has no instances by finding the deregistration of its last one. That raises no alert, so only
+ * the change log remembers it. */
 #ifndef API_EXPLAIN_DEPARTURE_H
 #define API_EXPLAIN_DEPARTURE_H
 

@@ -1,5 +1,5 @@
-/* Cache of per-service HTTP responses. When a change wakes thousands of blocking queries, the response is encoded once
- * and shared by all of them. */
+/* Caches the encoded HTTP responses that describe one service. When a change wakes thousands of blocking queries, the
+ * response is encoded once and shared by all of them. */
 #ifndef API_HTTP_CACHE_H
 #define API_HTTP_CACHE_H
 

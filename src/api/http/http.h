@@ -1,4 +1,4 @@
-/* HTTP request handling without I/O. A request is a plain struct, and a route table maps it to a handler function.
+/* Declares the HTTP API's requests, responses and routes, and runs a request through its handler without any I/O.
  *
  *     request ──► http_call_begin: route, token, permissions
  *                      │

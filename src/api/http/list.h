@@ -1,4 +1,5 @@
-/* Writes JSON lists in slices, so that a million instances do not block the control thread. Private to http/.
+/* Writes the HTTP API's JSON lists of services or instances in slices, so that a million instances do not block the
+ * control thread. Private to http/.
  *
  * A list that fits in the first slice is an ordinary response. A longer one is streamed and is not a snapshot: each
  * element shows the state at the time it is written. A list of one service omits instances that are added meanwhile,

@@ -1,4 +1,4 @@
-/* Generates documentation from the route tables. */
+/* Generates the list of HTTP API paths for the man page rollcall-http(7) from the route tables. */
 #ifndef API_HTTP_MANUAL_H
 #define API_HTTP_MANUAL_H
 

@@ -1,4 +1,5 @@
-/* Routing, authorization and the common part of blocking queries.
+/* Routes each HTTP request to its handler, authorizes it, and implements the common part of Consul-style blocking
+ * queries.
  *
  * Errors use Consul's status codes and messages: 404 for an unknown path, 405 with an Allow header for an unsupported
  * method, 403 for an unknown or insufficient token, and 400 for an invalid ?index or ?wait. */

@@ -1,4 +1,5 @@
-/* The route tables. Declare a new table here and add it to http_routes in route.c. */
+/* Declares the route tables, which map the paths of the HTTP API to their handlers. Declare a new table here and add it
+ * to http_routes in route.c. */
 #ifndef API_HTTP_ROUTES_H
 #define API_HTTP_ROUTES_H
 

@@ -1,4 +1,5 @@
-/* Updates the shared state in struct http_server when the registry changes, and converts revisions to indexes. */
+/* Updates the HTTP API's state when the registry changes, and converts registry revisions to the indexes that blocking
+ * queries use. */
 #include <string.h>
 
 #include "base/minmax.h"

@@ -1,4 +1,4 @@
-/* Describes active alerts, silences and notifiers. */
+/* Writes active alerts, silences and notifiers in API replies, as JSON or RESP. */
 #include "base/text/cstr.h"
 #include "control/notify/alert_json.h"
 #include "control/notify/alerts.h"

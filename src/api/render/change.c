@@ -1,4 +1,4 @@
-/* Describes the entries of the change log, for watchers and for the audit trail. */
+/* Writes a change to the registry as JSON or RESP, for clients that watch it and for the audit trail. */
 #include <string.h>
 
 #include "api/render/render.h"

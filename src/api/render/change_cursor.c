@@ -1,4 +1,4 @@
-/* Sends one client a snapshot of the registry and then its changes, a slice at a time.
+/* Streams a snapshot of the registered instances, and then their changes, to one watching client, a slice at a time.
  *
  * A slice is limited in bytes and in steps, because most instances and changes may belong to other services and
  * produce no output. */

@@ -1,5 +1,5 @@
-/* Sends one client a snapshot of the registry and then follows the change log. It serves WATCH, SUBSCRIBE and
- * /v1/events, which differ only in their framing.
+/* Streams a snapshot of the registered instances, and then their changes, to one watching client. It serves WATCH,
+ * SUBSCRIBE and /v1/events, which differ only in their framing.
  *
  *     [snapshot, in slices] ──► changes since the snapshot began ──► "live" ──► new changes
  *

@@ -1,5 +1,5 @@
-/* Reads the history of alerts and that of the clients' changes as one sequence. An alert event has a number of about
- * twice the revision that caused it, so one number gives a position in both. */
+/* Reads the alert history and the audit trail of clients' changes as one sequence, for API replies. An alert event has
+ * a number of about twice the revision that caused it, so one number gives a position in both. */
 #include "api/render/event_cursor.h"
 
 #include <string.h>

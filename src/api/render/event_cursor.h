@@ -1,6 +1,7 @@
-/* A position in the alert history, optionally merged by time with the changes that clients made (the audit trail). It
- * serves EVENTS, AUDIT, their WATCH streams and /v1/history, and skips what the client may not read. A cursor owns
- * nothing and may be copied. Events that leave the history before they are read are skipped. Control thread only. */
+/* Iterates over the alert history for a client, optionally merged by time with the changes that clients made (the audit
+ * trail). It serves EVENTS, AUDIT, their WATCH streams and /v1/history, and skips what the client may not read. A
+ * cursor owns nothing and may be copied. Events that leave the history before they are read are skipped. Control thread
+ * only. */
 #ifndef API_RENDER_EVENT_CURSOR_H
 #define API_RENDER_EVENT_CURSOR_H
 

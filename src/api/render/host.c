@@ -1,4 +1,4 @@
-/* Describes the hosts that run an agent. */
+/* Writes the list of hosts that run an agent in API replies, as JSON or RESP. */
 #include <string.h>
 
 #include "api/render/render.h"

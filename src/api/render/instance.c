@@ -1,4 +1,4 @@
-/* Describes instances with their health checks, and overrides. */
+/* Writes service instances with their health checks, and operators' overrides, in API replies as JSON or RESP. */
 #include "base/minmax.h"
 #include "nameserver/publish/publish.h"
 #include "model/registry/cluster/host.h"

@@ -1,4 +1,4 @@
-/* Describes the nodes of a cluster. */
+/* Writes the list of the cluster's nodes in API replies, as JSON or RESP. */
 #include <stdio.h>
 #include <string.h>
 

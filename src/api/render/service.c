@@ -1,4 +1,4 @@
-/* Describes services and their routing by region. */
+/* Writes services, their routing by region and their virtual addresses in API replies, as JSON or RESP. */
 #include <stdlib.h>
 
 #include "control/notify/alerts.h"

@@ -1,4 +1,4 @@
-/* FLUSH removes what the server has cached from its upstreams. */
+/* Handles the FLUSH command, which removes cached responses of upstream DNS servers. */
 #include <string.h>
 
 #include "api/resp/command_private.h"

@@ -1,4 +1,5 @@
-/* FORGET, and the commands between cluster nodes: NODE and PEER. api/resp/peer_codec.h is the client side.
+/* Handles the commands that cluster nodes send to each other, NODE and PEER, and FORGET, which declares that a node is
+ * gone on purpose. api/resp/peer_codec.h is the client side.
  *
  * Each process stores a token in etcd. The connecting node presents this node's token, which proves that it can read
  * etcd, and the reply contains the connecting node's token as proof in return. The connection may then use PEER, but

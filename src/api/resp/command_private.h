@@ -1,4 +1,4 @@
-/* Internal declarations for the command table: the handlers, and helpers for arguments and simple replies. */
+/* Declares the handlers of the rollcall protocol's commands, and their helpers for arguments and simple replies. */
 #ifndef API_RESP_COMMAND_PRIVATE_H
 #define API_RESP_COMMAND_PRIVATE_H
 

@@ -1,7 +1,7 @@
-/* The commands that show the effects of revoking a token.
+/* Handles TOKEN REMAINS and TOKEN LEASES, the commands that show the effects of revoking an access token.
  *
- * TOKEN REMAINS lists what a token was the last to write, and what does not soon end by itself. TOKEN LEASES lists
- * the instances that need its secret to stay registered. */
+ * TOKEN REMAINS lists the items that a token was the last to write and that do not soon end by themselves.
+ * TOKEN LEASES lists the instances that need its secret to stay registered. */
 #include <string.h>
 
 #include "api/resp/command_private.h"

@@ -1,5 +1,5 @@
-/* Encodes the registry's reply to a write as RESP. This is a separate file because reply_fifo.c needs it without the
- * command handlers. */
+/* Encodes the result of a command that modifies the registry, such as REGISTER, as a RESP reply. This is a separate
+ * file because reply_fifo.c needs it without the command handlers. */
 #include "api/resp/command.h"
 #include "control/notify/notify.h"
 

@@ -1,4 +1,5 @@
-/* SHARED reads, compares and publishes the shared settings. The daemon does the work, because it owns the loader. */
+/* Handles the SHARED command, which reads, compares and replaces the configuration settings that all nodes of a cluster
+ * share. The daemon does the work, because it owns the loader. */
 #include <string.h>
 
 #include "api/resp/command_private.h"

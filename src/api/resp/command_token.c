@@ -1,5 +1,5 @@
-/* TOKEN, which manages the stored tokens. The client generates a secret and sends only its hash, so it can repeat a
- * request whose reply was lost.
+/* Handles the TOKEN command, which manages the access tokens that the server stores. The client generates a secret and
+ * sends only its hash, so it can repeat a request whose reply was lost.
  *
  * It needs an admin token. While the server has no token at all, root and the server's user need none on a Unix socket,
  * and nobody else can create one: any local user could otherwise take an open server from its operator. */

@@ -1,5 +1,6 @@
-/* WATCH and the Redis Pub/Sub commands. They only set up the watch. The server calls watch_pump to write frames when
- * there are changes and the output buffer has room. */
+/* Handles WATCH and the Redis Pub/Sub commands, with which a client subscribes to changes in the registry. They only
+ * set up the watch. The server calls watch_pump to write frames when there are changes and the output buffer has
+ * room. */
 #include <string.h>
 
 #include "api/resp/command_private.h"

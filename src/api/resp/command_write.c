@@ -1,5 +1,6 @@
-/* Commands that modify the registry. Each parses its keywords, numbers and durations into an event. The registry
- * validates the names and returns the result as an effect, which command_reply.c encodes. */
+/* Handles the protocol commands that modify the registry, such as REGISTER, RENEW, DRAIN and DEREGISTER. Each parses
+ * its keywords, numbers and durations into an event. The registry validates the names and returns the result as an
+ * effect, which command_reply.c encodes. */
 #include <stdio.h>
 
 #include "base/duration.h"

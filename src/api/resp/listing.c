@@ -1,5 +1,5 @@
-/* Writes a reply that is a long list incrementally: first the array length, then as many items from a cursor as each
- * call's budget allows. Most lists need only one call.
+/* Writes a long RESP list reply, such as that of LIST, incrementally. It writes the array length first, and then as
+ * many items from a cursor as each call's budget allows. Most lists need only one call.
  *
  * If items are removed before the cursor reaches them, newly added items or nulls fill the announced length. */
 #include "api/resp/listing.h"

@@ -1,5 +1,5 @@
-/* Writes the reply to LIST, HOST, AGENT, OVERRIDE, EVENTS or AUDIT incrementally, because it may exceed a connection's
- * output limit. Performs no I/O; control thread only.
+/* Writes a long RESP list reply incrementally, because it may exceed a connection's output limit. It serves LIST,
+ * VIRTUAL, HOST, AGENT, OVERRIDE, EVENTS and AUDIT. Performs no I/O; control thread only.
  *
  * Each item appears in its state at the time it is written. Every item that exists throughout the listing appears
  * once. The array length is fixed at the start, so the array is padded with nulls if items were removed. */

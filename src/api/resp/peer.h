@@ -1,5 +1,6 @@
-/* The interface through which a node proxies requests to a lease's owner. cluster/io/peers.h implements it with
- * persistent protocol connections, and the simulation with messages on virtual time. */
+/* Declares the interface through which a cluster node forwards requests, such as renewals, to the node that owns the
+ * instance's lease. cluster/io/peers.h implements it with persistent protocol connections, and the simulation with
+ * messages on virtual time. */
 #ifndef API_RESP_PEER_H
 #define API_RESP_PEER_H
 

@@ -1,5 +1,5 @@
-/* Wire format of the requests between cluster nodes. A malformed reply is fatal for the connection, because the start
- * of the next reply is then unknown. */
+/* Encodes the requests that one cluster node sends to another, and parses their replies. A malformed reply is fatal for
+ * the connection, because the start of the next reply is then unknown. */
 #include "api/resp/peer_codec.h"
 
 #include <inttypes.h>

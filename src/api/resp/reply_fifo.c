@@ -1,4 +1,4 @@
-/* Keeps replies in request order.
+/* Queues the replies of one rollcall protocol connection, so that they are sent in the order of the requests.
  *
  * In the common case, a stream of renewals, requests complete in order and each reply is written straight to the output
  * without copying or allocating. A reply that completes early is buffered in its slot.

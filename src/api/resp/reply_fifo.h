@@ -1,5 +1,6 @@
-/* Keeps a connection's replies in request order. A write is answered only once it is committed and published, so
- * requests can complete out of order. Each request has a slot, and replies are sent only from the head.
+/* Queues the replies of one rollcall protocol connection, so that they are sent in the order of the requests. A write
+ * is answered only once it is committed and published, so requests can complete out of order. Each request has a slot,
+ * and replies are sent only from the head.
  *
  *     head                      tail
  *      ▼                         ▼

@@ -1,4 +1,5 @@
-/* The request parser. RESP and inline requests both yield an argument list, so commands do not depend on the format.
+/* Parses a client's request in RESP (the Redis protocol) or in inline format. Both yield an argument list, so commands
+ * do not depend on the format.
  *
  * RESP arguments are slices of the input buffer and are not copied. Inline requests are split into a copy, because
  * quotes and escapes must be removed.

@@ -1,4 +1,5 @@
-/* The RESP back end of base/writer.h. It writes whole values: close every map and array before the buffer is sent.
+/* Implements the format-independent writer of structured values (base/writer.h) for RESP, the Redis protocol. It writes
+ * whole values: close every map and array before the buffer is sent.
  *
  *     struct resp_backend backend;
  *     render_service(resp_backend_init(&backend, &call->reply), context, service);

@@ -1,5 +1,5 @@
-/* The reply encoder. Numbers are formatted without printf, because replies to renewals are on the hot path. The only
- * possible failure is recorded in the buffer's `failed` flag. */
+/* Encodes the server's replies in RESP, the Redis protocol. Numbers are formatted without printf, because replies to
+ * renewals are on the hot path. The only possible failure is recorded in the buffer's `failed` flag. */
 #include "api/resp/resp_write.h"
 
 #include <string.h>

@@ -1,5 +1,5 @@
-/* The version of the rollcall protocol: its commands, replies and frames. HELLO reports it to clients. It
- * changes when a client would misread a message; a new command or field does not change it. */
+/* Defines the version number of the rollcall protocol, which covers its commands, replies and frames. HELLO reports it
+ * to clients. It changes when a client would misread a message; a new command or field does not change it. */
 #ifndef API_RESP_VERSION_H
 #define API_RESP_VERSION_H
 

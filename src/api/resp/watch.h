@@ -1,6 +1,6 @@
-/* The state of one connection's WATCH or subscriptions. It frames what a cursor of `render` reads: changes for WATCH
- * and SUBSCRIBE, and events for WATCH ... EVENTS. The server disconnects a client that falls behind the change log.
- * Performs no I/O; control thread only. */
+/* Streams registry changes or alert events to a protocol client that has sent WATCH or SUBSCRIBE. It frames what a
+ * cursor of `render` reads: changes for WATCH and SUBSCRIBE, and events for WATCH ... EVENTS. The server disconnects a
+ * client that falls behind the change log. Performs no I/O; control thread only. */
 #ifndef API_RESP_WATCH_H
 #define API_RESP_WATCH_H
 

@@ -1,4 +1,4 @@
-/* One-shot timers of libev. */
+/* Helpers that start or restart a one-shot libev timer. */
 #ifndef BASE_IO_TIMER_H
 #define BASE_IO_TIMER_H
 

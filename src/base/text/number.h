@@ -1,5 +1,6 @@
-/* Unsigned decimal numbers. Unlike strtoul, these functions accept no white space or sign, and do not use errno or the
- * locale. Leading zeros are allowed. A function that returns false leaves its arguments unchanged. */
+/* Parses unsigned decimal numbers strictly, and checks their range. Unlike strtoul, these functions accept no white
+ * space or sign, and do not use errno or the locale. Leading zeros are allowed. A function that returns false leaves
+ * its arguments unchanged. */
 #ifndef BASE_TEXT_NUMBER_H
 #define BASE_TEXT_NUMBER_H
 

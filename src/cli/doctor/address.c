@@ -1,5 +1,5 @@
-/* Warns if the server has kept a default address that a new host would not get. It keeps one while that works, because
- * a new one changes IDs and drops drains. */
+/* Warns in `rollcall doctor` if the server still registers local services under an address that it would no longer
+ * choose. It keeps its default address while that works, because a new one changes IDs and drops drains. */
 #include "cli/doctor/doctor.h"
 
 void doctor_address(struct doctor *d)

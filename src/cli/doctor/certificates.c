@@ -1,4 +1,4 @@
-/* Checks for certificates that expire. */
+/* Checks for `rollcall doctor` whether the cluster's TLS certificates are missing, have expired or expire too early. */
 #include "cli/doctor/doctor.h"
 
 #include <stdio.h>

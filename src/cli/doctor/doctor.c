@@ -1,5 +1,5 @@
-/* Prints findings as text or JSON, and provides the helpers that the checks share. Each finding is printed immediately,
- * so that a slow check does not delay earlier results. */
+/* Prints the findings of `rollcall doctor` as text or JSON, and provides the helpers that its checks share. Each
+ * finding is printed immediately, so that a slow check does not delay earlier results. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "base/minmax.h"

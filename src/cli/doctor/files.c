@@ -1,5 +1,5 @@
-/* Checks the configuration and service files on disk, which a running program may not have read yet. Each program tests
- * its own. */
+/* Checks for `rollcall doctor` that the configuration and service files on disk are valid, because a running program
+ * may not have read them yet. Each program tests its own. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/doctor/doctor.h"

@@ -1,4 +1,4 @@
-/* Checks of the server side of a lookup: rollcalld, its upstreams and etcd. */
+/* Checks the server side of a lookup for `rollcall doctor`: rollcalld, its upstream name servers and etcd. */
 #include "cli/doctor/doctor.h"
 
 #include <ldns/ldns.h>

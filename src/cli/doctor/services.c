@@ -1,4 +1,5 @@
-/* Checks of the registered services. The server explains each failure, and the doctor only quotes it. */
+/* Reports in `rollcall doctor` the registered services that fail their health checks or whose names cause problems. The
+ * server explains each failure, and the doctor only quotes it. */
 #include "cli/doctor/doctor.h"
 
 #include <string.h>

@@ -1,5 +1,6 @@
-/* Counts how often each address of a service comes first in lookups, and compares such samples. Other clients advance
- * the server's rotation too, so the doctor must treat its lookups as a random sample. */
+/* Counts how often each address of a service comes first in lookups, so that `rollcall doctor` can check the load
+ * balancing. Other clients advance the server's rotation too, so the doctor must treat its lookups as a random
+ * sample. */
 #include "cli/doctor/shares.h"
 
 #include <stdio.h>

@@ -1,4 +1,5 @@
-/* Counts how often each address of a service comes first, and compares such samples. Performs no I/O. */
+/* Counts how often each address of a service comes first in lookups, so that `rollcall doctor` can check the load
+ * balancing. Performs no I/O. */
 #ifndef CLI_DOCTOR_SHARES_H
 #define CLI_DOCTOR_SHARES_H
 

@@ -1,4 +1,4 @@
-/* Writes one export: reads the services, formats them and enforces --min-instances.
+/* Writes the output of `rollcall export` once: reads the services, formats them and enforces --min-instances.
  *
  * The existing file is left unchanged if the connection fails, the disk is full or too few instances remain. */
 #include "cli/export/export.h"

@@ -1,4 +1,4 @@
-/* Load balancer formats: an HAProxy `backend` or an nginx `upstream` for each service.
+/* Writes each service as an HAProxy `backend` or an nginx `upstream`, for `rollcall export`.
  *
  * The servers are the SRV records of the service's name, with their weights. A balancer is their client, so it prefers
  * the lowest priority value among those that it can use (RFC 2782), and the others are backup servers. Empty services

@@ -1,5 +1,6 @@
-/* The hosts(5) format. Each line has an address, the instance's name (the canonical name) and, unless the address is a
- * standby, the service's name. A service name that contains '_' is listed in both spellings, with '-' and with '_'. */
+/* Writes the registered instances as a hosts(5) file, for `rollcall export`. Each line has an address, the instance's
+ * name (the canonical name) and, unless the address is a standby, the service's name. A service name that contains '_'
+ * is listed in both spellings, with '-' and with '_'. */
 #include <string.h>
 
 #include "cli/export/format.h"

@@ -1,4 +1,5 @@
-/* The Prometheus file_sd format. Each instance is a separate target group, because it has its own labels.
+/* Writes the registered instances as Prometheus scrape targets in the file_sd format, for `rollcall export`. Each
+ * instance is a separate target group, because it has its own labels.
  *
  * The `service` label stays on the time series; __meta_ labels are dropped after relabeling. Values are JSON-escaped,
  * so registered data cannot break out of a string. */

@@ -1,4 +1,4 @@
-/* The table of export formats and their shared helpers. */
+/* Lists the output formats of `rollcall export`, and provides the helpers that they share. */
 #include <arpa/inet.h>
 #include <stdarg.h>
 #include <stdio.h>

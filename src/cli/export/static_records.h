@@ -1,4 +1,4 @@
-/* The records of a domain that do not come from instances, as the command ZONE lists them. */
+/* Fetches a domain's static DNS records, which do not come from instances, from the server for `rollcall export`. */
 #ifndef CLI_EXPORT_STATIC_RECORDS_H
 #define CLI_EXPORT_STATIC_RECORDS_H
 

@@ -1,5 +1,6 @@
-/* Turns the value of `drain --host` into arguments of HOST. The server matches addresses, nodes and the host names of
- * instances, but not the names that agents report. */
+/* Finds the addresses and names by which the server knows the host that `rollcall drain --host` names, as arguments for
+ * the HOST request. The server matches addresses, nodes and the host names of instances, but not the names that agents
+ * report. */
 #ifndef CLI_INPUT_HOST_H
 #define CLI_INPUT_HOST_H
 

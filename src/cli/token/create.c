@@ -1,5 +1,5 @@
-/* rollcall token create. The secret is generated here, and the server gets only its hash. The request can therefore be
- * repeated until its outcome is known. */
+/* rollcall token create: creates an access token, and prints or saves its secret. The secret is generated here, and the
+ * server gets only its hash. The request can therefore be repeated until its outcome is known. */
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>

@@ -1,4 +1,5 @@
-/* The files that `rollcall token create` writes. Each function prints any error and returns an exit status. */
+/* Generates the secret of a new access token, and reads and writes the files in which `rollcall token create` saves it.
+ * Each function prints any error and returns an exit status. */
 #ifndef CLI_TOKEN_FILE_H
 #define CLI_TOKEN_FILE_H
 

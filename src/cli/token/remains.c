@@ -1,4 +1,5 @@
-/* Lists what a revoked or replaced token leaves behind, and undoes it with ordinary requests. */
+/* Lists the instances, drains and other changes that a revoked or replaced access token leaves behind, and undoes them
+ * with ordinary requests. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>

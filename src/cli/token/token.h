@@ -1,4 +1,5 @@
-/* The operations of `rollcall token`. Each prints any error and returns an exit status. */
+/* Declares the operations of `rollcall token` that create an access token and clean up after a revoked one. Each prints
+ * any error and returns an exit status. */
 #ifndef CLI_TOKEN_TOKEN_H
 #define CLI_TOKEN_TOKEN_H
 

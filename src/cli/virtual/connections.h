@@ -1,5 +1,5 @@
-/* Applies changes in the targets of virtual addresses to the connections that exist already. Failures are printed
- * once. */
+/* Moves or resets the existing TCP connections to a service's virtual IP address when the instances behind it change.
+ * Failures are printed once. */
 #ifndef CLI_VIRTUAL_CONNECTIONS_H
 #define CLI_VIRTUAL_CONNECTIONS_H
 

@@ -1,5 +1,5 @@
-/* Implements `rollcall export --load`: keeps the kernel's nftables rules and the saved file equal to a struct
- * virtual_table. Failures are printed once and retried, and leave the previous rules in effect. */
+/* Implements `rollcall export --load`: keeps the nftables rules for the services' virtual IP addresses up to date in
+ * the kernel and in a file. Failures are printed once and retried, and leave the previous rules in effect. */
 #ifndef CLI_VIRTUAL_LOADER_H
 #define CLI_VIRTUAL_LOADER_H
 

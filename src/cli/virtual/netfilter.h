@@ -1,5 +1,5 @@
-/* Access to netfilter, which needs CAP_NET_ADMIN. Changes go through the programs nft, conntrack and ss, because
- * their libraries are under the GPL. */
+/* Loads nftables rules and manages the kernel's tracked connections for the services' virtual IP addresses, which needs
+ * CAP_NET_ADMIN. Changes go through the programs nft, conntrack and ss, because their libraries are under the GPL. */
 #ifndef CLI_VIRTUAL_NETFILTER_H
 #define CLI_VIRTUAL_NETFILTER_H
 

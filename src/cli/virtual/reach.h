@@ -1,4 +1,5 @@
-/* Finds out how this host reaches an address, and whether anything is there. */
+/* Probes whether the host of an instance behind a virtual IP address is alive, and checks this host's routes to both
+ * addresses. */
 #ifndef CLI_VIRTUAL_REACH_H
 #define CLI_VIRTUAL_REACH_H
 

@@ -1,5 +1,6 @@
-/* The nftables format: a table that translates the virtual addresses. Each address has a chain with a rule for each
- * target, so that a change rewrites one chain. Sets and maps per address would make nft much slower.
+/* Generates the nftables rules that translate each service's virtual IP address to the addresses of its instances. Each
+ * address has a chain with a rule for each target, so that a change rewrites one chain. Sets and maps per address would
+ * make nft much slower.
  *
  *     output, prerouting ─► translate ─► the address's chain ─► [other tables] ─► finish ─► refuse ─► postrouting
  *

@@ -1,5 +1,5 @@
-/* This host's copy of the virtual addresses and their targets, from which the nftables format is written. See
- * docs/design/virtual.md. */
+/* Holds this host's copy of the services' virtual IP addresses and the instances behind them, from which the nftables
+ * rules are generated. See docs/design/virtual.md. */
 #ifndef CLI_VIRTUAL_TABLE_H
 #define CLI_VIRTUAL_TABLE_H
 

@@ -1,4 +1,5 @@
-/* Prints the help of a command. The shell completion reads this text; see contrib/completions/rollcall. */
+/* Prints the text that --help shows for a command and for the global options. The shell completion reads this text; see
+ * contrib/completions/rollcall. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* Aligned columns and terminal colors; see screen.h. */
+/* Formats the command-line programs' output for a terminal, with aligned columns and colors. */
 #include "client/cmdline/screen.h"
 
 #include <inttypes.h>

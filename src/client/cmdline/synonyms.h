@@ -1,4 +1,5 @@
-/* The words that other tools have for our commands and options. They are only suggested, and never accepted. */
+/* Suggests the right command or option when a user types the word that another tool has for it. Such words are never
+ * accepted. */
 #ifndef CLIENT_CMDLINE_SYNONYMS_H
 #define CLIENT_CMDLINE_SYNONYMS_H
 

@@ -1,6 +1,6 @@
-/* Shared health: what the nodes do together for health checks ("Health checks" in docs/design/lease-protocol.md).
- * confirm.c has peers confirm failed probes, and overlay.h filters instances while etcd cannot. This part uses the
- * store and the membership, which do not know it. */
+/* Lets cluster nodes cooperate on health checks: they confirm each other's failed probes, and keep DNS answers current
+ * while etcd cannot. confirm.c does the former, and overlay.h the latter ("Health checks" in
+ * docs/design/lease-protocol.md). This part uses the store and the membership, which do not know it. */
 #ifndef CLUSTER_HEALTH_HEALTH_H
 #define CLUSTER_HEALTH_HEALTH_H
 

@@ -1,5 +1,5 @@
-/* Applies health check results to a cluster node's DNS answers while etcd cannot deliver them, because it accepts no
- * writes, this node cannot read it, or the owner of the instance has failed and still has its session. */
+/* Applies health check results to a cluster node's DNS answers while etcd cannot deliver them. That happens when etcd
+ * accepts no writes, this node cannot read it, or the owner of the instance has failed and still has its session. */
 #ifndef CLUSTER_HEALTH_OVERLAY_H
 #define CLUSTER_HEALTH_OVERLAY_H
 

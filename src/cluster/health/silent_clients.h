@@ -1,7 +1,7 @@
-/* Detects clients that have stopped renewing their leases while etcd accepts no writes, as
- * model/registry/lease/silent.h does otherwise. Clients then wander between the nodes, which refuse their renewals.
- * Each node reports the renewals that it receives to its peers, so that they can distinguish a silent client from a
- * wandering one. */
+/* Detects clients that have stopped renewing their leases while etcd accepts no writes. At other times,
+ * model/registry/lease/silent.h does that. During such an outage, clients wander between the nodes, which refuse their
+ * renewals. Each node reports the renewals that it receives to its peers, so that they can distinguish a silent client
+ * from a wandering one. */
 #ifndef CLUSTER_HEALTH_SILENT_CLIENTS_H
 #define CLUSTER_HEALTH_SILENT_CLIENTS_H
 

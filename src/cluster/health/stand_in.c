@@ -1,4 +1,5 @@
-/* Selects the health checks that this node runs in place of an instance's owner, and their intervals.
+/* Selects the health checks that this cluster node runs in place of the node that owns an instance, and their
+ * intervals.
  *
  * Two limits apply. A node's probes must fit in the probe budget, which protects the node. And all nodes may probe the
  * same instance for as long as an outage lasts, so the interval grows with the cluster, which protects the instance.

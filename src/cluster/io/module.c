@@ -1,4 +1,4 @@
-/* Joins and leaves the cluster, and reports the state of this node's view of etcd.
+/* Makes the server join and leave the cluster, and reports whether its copy of the data in etcd is loaded and current.
  *
  * - Until the registry is loaded, queries for services get SERVFAIL so that clients try another server. If etcd is
  *   unreachable, the node serves its snapshot and logs the reason periodically. It delays the host's boot only briefly.

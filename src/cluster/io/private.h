@@ -1,4 +1,5 @@
-/* The state of the cluster module, shared by the files of this directory. */
+/* Declares the private state of the module that runs the server as a cluster node, including its snapshot file and
+ * outage reports. */
 #ifndef CLUSTER_IO_PRIVATE_H
 #define CLUSTER_IO_PRIVATE_H
 

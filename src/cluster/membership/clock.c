@@ -1,5 +1,5 @@
-/* The cluster's wall clock. Nodes share wall clock times, such as the end of a HOLD or a silence, so a node whose clock
- * is wrong uses that of its peers instead.
+/* Chooses the wall clock time that a cluster node uses: its own, or that of its peers if its own is wrong. Nodes must
+ * agree, because they share times such as the end of a HOLD or a silence.
  *
  * Each ping carries the sender's own clock. The receiver keeps it as an origin: the wall clock at time 0 of its
  * monotonic clock. An origin does not change with time, so a step of this node's clock is noticed at once. */

@@ -1,5 +1,6 @@
-/* Tracks the lasting copies of the nodes' keys in etcd, below KEY_NODE_COPIES. They identify a node whose session ended
- * before this process started, which may only have lost etcd ("Feeds" in docs/design/cluster.md).
+/* Tracks the record that each cluster node leaves in etcd, a copy of its node key that outlasts its session. The copies
+ * are below KEY_NODE_COPIES. They identify a node whose session ended before this process started, which may only have
+ * lost etcd ("Feeds" in docs/design/cluster.md).
  *
  * A copy is not a credential: its node must still present this process's token. etcd has one for every name that was
  * ever used, so a node enters the table of nodes only when it sends a message.

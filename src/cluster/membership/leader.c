@@ -1,5 +1,5 @@
-/* Leader election. Any node that finds no `leader` key tries to create it. The key is attached to that node's session
- * and expires with it. */
+/* Elects the leader of the cluster through a key in etcd. Any node that finds no `leader` key tries to create it. The
+ * key is attached to that node's session and expires with it. */
 #include "cluster/membership/private.h"
 
 #include <string.h>

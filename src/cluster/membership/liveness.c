@@ -1,5 +1,5 @@
-/* Decides when a node is down ("Host-bound instances" in docs/design/lease-protocol.md), and maintains the node list
- * that the registry and clients see.
+/* Decides when a cluster node is down, and maintains the node list that the registry and clients see. See "Host-bound
+ * instances" in docs/design/lease-protocol.md.
  *
  * A missing node key may only mean that the node cannot reach etcd. While such a node owns instances, its peers ping
  * it. A peer that gets a reply records this in etcd, which restarts the grace period on all nodes, including those that

@@ -1,4 +1,5 @@
-/* Sends health messages to the other nodes, and detects from their replies whether this node is isolated. */
+/* Sends messages about health checks to the other cluster nodes, and detects from their replies whether this node is
+ * isolated. */
 #include "cluster/membership/private.h"
 
 #include "cluster/membership/messages.h"

@@ -1,6 +1,6 @@
-/* Decides whether the clients of a paused or busy node could do better at another one ("Clients during an outage" in
- * docs/design/lease-protocol.md). Each ping states how well etcd has lately served its sender, and if it has a
- * backlog. */
+/* Decides whether a cluster node that is overloaded or cut off from etcd should let its clients move to another node.
+ * See "Clients during an outage" in docs/design/lease-protocol.md. Each ping states how well etcd has lately served its
+ * sender, and if it has a backlog. */
 #include "cluster/membership/private.h"
 
 #define STATEMENT_MS         2500  /* What a ping states counts for this long. */

@@ -1,4 +1,4 @@
-/* The state of the membership, for the files of this directory only. */
+/* Declares the private state of the code that tracks the cluster's nodes, their liveness and their leader. */
 #ifndef CLUSTER_MEMBERSHIP_PRIVATE_H
 #define CLUSTER_MEMBERSHIP_PRIVATE_H
 

@@ -1,5 +1,5 @@
-/* The node's session: an etcd lease, renewed at a third of its TTL, with the key nodes/NODE attached. The key shows
- * other nodes that this process is alive (rules 5 and 8).
+/* Maintains this cluster node's session, an etcd lease that shows the other nodes that this process is alive (rules 5
+ * and 8). The lease is renewed at a third of its TTL, and has the key nodes/NODE attached.
  *
  * The revision at which this process last wrote the key is the fence, which each of its writes compares. A delayed
  * write can therefore never commit after the session has expired, a newer process has taken the key, or this process

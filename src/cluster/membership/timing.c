@@ -1,5 +1,5 @@
-/* Keeps lease takeovers safe when cluster nodes differ in the option max_staleness, or change it while they run
- * (rule 11).
+/* Ensures that a lease does not expire early after another cluster node takes it over, even if the nodes differ in
+ * max_staleness. They may also change that option while they run (rule 11).
  *
  * A previous owner acknowledges renewals for up to its own max_staleness after a takeover, so the new owner's slack
  * must cover that value (rule 4). Each process therefore announces its value in its node key, and the slack is the

@@ -1,4 +1,5 @@
-/* Adopts orphaned instances, whose owner no longer has a node key (rule 7 in docs/design/lease-protocol.md).
+/* Makes this cluster node take over the instances of nodes whose etcd session has ended. Such an instance is an orphan:
+ * its owner no longer has a node key (rule 7 in docs/design/lease-protocol.md).
  *
  * Each live node scans the orphans every ROUND_MS and adopts those for which it ranks first by rendezvous hashing.
  * Lower-ranked nodes follow in later rounds, so a failing node does not block adoption. They keep waiting while a

@@ -1,4 +1,4 @@
-/* Names and tracks the barrier keys in etcd, which keep a delayed create from undoing a DEREGISTER. transaction.c
+/* Tracks the barrier keys in etcd, which keep a delayed registration from undoing a later deregistration. transaction.c
  * writes and compares them. */
 #include "cluster/store/barrier.h"
 

@@ -1,4 +1,5 @@
-/* Keeps a delayed create from committing after a DEREGISTER at another node (rule 10).
+/* Keeps a delayed registration from committing to etcd after the instance was deregistered at another cluster node
+ * (rule 10).
  *
  * A create can only require that its key is absent, which is true again after a DEREGISTER. Each DEREGISTER therefore
  * also writes a barrier key, even if it finds no instance, and each create compares the revision of that key. The

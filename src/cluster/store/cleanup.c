@@ -1,6 +1,6 @@
-/* The leader's tasks. It compacts etcd's history, which would otherwise exhaust the quota, and deletes expired
- * re-registration blocks (DEREGISTER ... HOLD). A delayed delete is harmless, because it compares the key's
- * revision. */
+/* Runs the cluster leader's cleanup of etcd: it compacts the history, and deletes expired re-registration blocks
+ * (DEREGISTER ... HOLD). The history would otherwise exhaust the quota. A delayed delete is harmless, because it
+ * compares the key's revision. */
 #include "cluster/store/private.h"
 
 #include <string.h>

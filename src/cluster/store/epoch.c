@@ -1,6 +1,7 @@
-/* Maintains the public revisions that clients see: offset + TXN_POSITIONS x etcd revision + position of the change in
- * its transaction. They are equal on all nodes and never decrease. When etcd is replaced by an empty one or restored
- * from a backup, its own revisions go back, so the first node to notice raises the offset above all issued revisions.
+/* Keeps the revision numbers that a cluster's clients see from going back when etcd is replaced or restored from a
+ * backup. These public revisions are equal on all nodes: offset + TXN_POSITIONS x etcd revision + position of the
+ * change in its transaction. When etcd's own revisions go back, the first node to notice raises the offset above all
+ * issued revisions.
  *
  * A node notices this when the etcd cluster ID changes, a linearizable read returns a lower revision than before, a
  * write is missing (history.c), or another node has raised the offset. A new offset is at least the wall clock in

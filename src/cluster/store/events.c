@@ -1,4 +1,5 @@
-/* Applies etcd keys to the local replica, whether they come from the watch or from a resync.
+/* Applies each changed etcd key to this cluster node's replica of the data, whether it comes from the watch or from a
+ * full read.
  *
  * The events of one revision belong to one transaction. The event for the key `last` identifies the writer, and thus
  * which of this node's writes have committed. All other instance events reach the registry as remote changes. Events

@@ -1,4 +1,4 @@
-/* Keeps the replica up to date through a peer while this node cannot use etcd (rule 9).
+/* Keeps this cluster node's replica of etcd up to date through another node while it cannot use etcd itself (rule 9).
  *
  *     feed.c          finds a peer that can use etcd, and reads through it
  *     feed_server.c   reads etcd for such a node

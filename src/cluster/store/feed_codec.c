@@ -1,5 +1,5 @@
-/* Encodes and decodes the response of a node that reads etcd for a peer. Integers are big-endian, and the figures are
- * sizes in bytes.
+/* Encodes and decodes the response in which a cluster node relays etcd's data to a node that cannot reach etcd.
+ * Integers are big-endian, and the figures are sizes in bytes.
  *
  *     response   length 4, epoch 8, etcd cluster 8, etcd revision 8, is_unavailable 1, has_more 1, count 4, events
  *     event      is_delete 1, create revision 8, mod revision 8, lease 8, length 4, key, length 4, value */

@@ -1,7 +1,8 @@
-/* Tracks the age of this node's view of etcd. Every instance write also writes the key `last`, so its revision is that
- * of the latest change. The node reads this key linearizably every max_staleness_ms / 3. Once the registry has received
- * that revision, it is complete as of the time the read was sent. STORE_SYNC makes the same read on demand, and
- * concurrent requests share it.
+/* Measures how far this cluster node's replica may lag behind etcd, so that a stale node stops acknowledging requests
+ * and expiring leases. Every instance write also writes the key `last`, so its revision is that of the latest change.
+ * The node reads this key linearizably every max_staleness_ms / 3. Once the registry has received that revision, it is
+ * complete as of the time the read was sent. STORE_SYNC makes the same read on demand, and concurrent requests share
+ * it.
  *
  * With a view older than max_staleness_ms, the node neither acknowledges requests nor expires leases (rule 3), because
  * another node may have taken over and removed an instance. The age is checked at the start of each event loop

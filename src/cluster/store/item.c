@@ -1,4 +1,5 @@
-/* The items of the update queue, which also carry pending requests and writes (updates.h). */
+/* Manages the queue items that carry a cluster node's pending etcd requests and writes, and then their results, to the
+ * registry (updates.h). */
 #include "cluster/store/private.h"
 
 #include <stdlib.h>

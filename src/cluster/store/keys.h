@@ -1,6 +1,7 @@
-/* The revision and owner of the etcd key of every instance and setting, as of the events received. This shows which
- * keys a resync has changed and which instances a dead node leaves behind. It also supplies the revision that a write
- * must compare for keys that the registry does not know: expired re-registration blocks and invalid values. */
+/* Records the etcd revision of every instance and setting, and the cluster node that owns each instance, as of the
+ * events received. This shows which keys a resync has changed and which instances a dead node leaves behind. It also
+ * supplies the revision that a write must compare for keys that the registry does not know: expired re-registration
+ * blocks and invalid values. */
 #ifndef CLUSTER_STORE_KEYS_H
 #define CLUSTER_STORE_KEYS_H
 

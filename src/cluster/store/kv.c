@@ -1,5 +1,5 @@
-/* Key-value state outside the registry (store_vtable.kv_put), stored below KEY_STATE. Every node replicates it, so that
- * the next leader can continue from it.
+/* Stores the key-value state that is not part of the registry, such as saved alerts, in etcd. It implements
+ * store_vtable.kv_put below KEY_STATE. Every node replicates the state, so that the next leader can continue from it.
  *
  * The changes of one event loop iteration are written in one transaction, which compares the fence like every write. If
  * it contains a leader-only key, it also compares the leader key. Only one transaction is in flight at a time, which

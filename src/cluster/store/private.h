@@ -1,4 +1,5 @@
-/* The state of the store, for the files of this directory only.
+/* Declares the private state of a cluster node's store, which replicates the registry from etcd and writes changes to
+ * it.
  *
  * In each event loop iteration, the `begin` functions run the due work, and the store's poll delivers updates to the
  * registry. These two send the etcd requests. Response callbacks only update the state and request another iteration.

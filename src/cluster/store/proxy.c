@@ -1,6 +1,6 @@
-/* Proxies renewals and check reports to the instance's owner. If the owner is unreachable or has no node key, the
- * request fails, and the registry writes the instance before it acknowledges (rule 2). The request fails on purpose,
- * with ERR_MOVED, if this node should take over the instance.
+/* Forwards lease renewals and health check reports to the cluster node that owns the instance. If the owner is
+ * unreachable or has no node key, the request fails, and the registry writes the instance before it acknowledges
+ * (rule 2). The request fails on purpose, with ERR_MOVED, if this node should take over the instance.
  *
  * Tokens share the slots for requests in flight (base/fair.h). A request beyond its share fails as if the owner were
  * unreachable, so that the connections to the other nodes keep room for other tokens and for pings. */

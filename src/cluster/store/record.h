@@ -1,4 +1,4 @@
-/* The text format of an instance's value in etcd:
+/* Defines the text format in which the cluster stores an instance in etcd.
  *
  *     owner node-a            the node that tracks the lease and runs the checks
  *     state critical

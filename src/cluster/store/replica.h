@@ -1,5 +1,5 @@
-/* Loading and following the keys in etcd (replica.c, events.c), and noticing that etcd was replaced or restored
- * (epoch.c, history.c) or has an unknown format (format.c). */
+/* Declares the functions that load and watch the cluster's keys in etcd, and detect that etcd was replaced, restored or
+ * has an unknown format. replica.c and events.c follow the keys; epoch.c, history.c and format.c do the detection. */
 #ifndef CLUSTER_STORE_REPLICA_H
 #define CLUSTER_STORE_REPLICA_H
 

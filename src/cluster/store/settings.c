@@ -1,4 +1,5 @@
-/* Recovers settings after etcd was restored from a backup that lacks them, or that has an older version.
+/* Writes the registry's settings back to etcd after it was restored from a backup that lacks them or has an older
+ * version.
  *
  * A lost instance is written again by its owner. A setting has none, so every node that has it tries, and the
  * compare-and-swap lets one of them win. */

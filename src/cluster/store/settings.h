@@ -1,5 +1,5 @@
-/* The registry's settings in etcd. A setting takes the same way as an instance, through the key table, the batches and
- * the update queue, but has no owner.
+/* Stores the registry's settings, such as access tokens and silences, in etcd. A setting takes the same way as an
+ * instance, through the key table, the batches and the update queue, but has no owner.
  *
  * Its path is /KIND/KEY, and its etcd key is KEY_SETTINGS followed by that path. The leading slash distinguishes it
  * from the path of an instance. The etcd value is the setting's value. */

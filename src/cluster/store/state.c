@@ -1,4 +1,5 @@
-/* Reports what this node's replica of etcd may be used for, and converts between etcd's and public revisions. */
+/* Reports whether this cluster node's replica of etcd is loaded and current, and converts between etcd's revisions and
+ * those that clients see. */
 #include "cluster/store/private.h"
 
 #include "base/minmax.h"

@@ -1,6 +1,6 @@
-/* The store: this node's replica of the keys in etcd, and its writes to them. It implements `store_cluster` for the
- * registry. It uses the membership for the write fence and the owners of instances, and knows nothing of shared health.
- * private.h describes its files. */
+/* Stores a cluster node's registry in etcd: it keeps a local replica of the keys, and writes changes to them. It
+ * implements `store_cluster` for the registry. It uses the membership for the write fence and the owners of instances,
+ * and knows nothing of shared health. private.h describes its files. */
 #ifndef CLUSTER_STORE_STORE_H
 #define CLUSTER_STORE_STORE_H
 

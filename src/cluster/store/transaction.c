@@ -1,4 +1,4 @@
-/* Builds the etcd transaction of a batch of writes:
+/* Builds the etcd transaction that commits a batch of the registry's writes.
  *
  *     compare  MOD(nodes/SELF) == fence
  *     then     put `last`: writer, batch number, reason for deletes

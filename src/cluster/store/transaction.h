@@ -1,4 +1,5 @@
-/* The etcd transaction that carries a batch of writes. */
+/* Sends a batch of the registry's writes to etcd as one transaction, and identifies the node that wrote a
+ * transaction. */
 #ifndef CLUSTER_STORE_TRANSACTION_H
 #define CLUSTER_STORE_TRANSACTION_H
 

@@ -1,5 +1,5 @@
-/* The queue of updates for the registry. Results that do not depend on a watch event go first, then events in etcd's
- * order. */
+/* Queues etcd's changes and the results of this cluster node's writes until the registry polls for them. Results that
+ * do not depend on a watch event go first, then events in etcd's order. */
 #ifndef CLUSTER_STORE_UPDATES_H
 #define CLUSTER_STORE_UPDATES_H
 

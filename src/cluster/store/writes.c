@@ -1,4 +1,5 @@
-/* Tracks the registry's writes from submission until their watch events arrive.
+/* Sends the registry's writes to etcd in batches, and tracks each one until etcd's watch shows whether it has
+ * committed.
  *
  * A write is encoded and queued on submission. Once the registry has received all updates, the queue is sent in
  * transactions of up to BATCH_OPS writes (transaction.c).

@@ -1,4 +1,5 @@
-/* Passes events to the registry, and executes the resulting effects: store writes, DNS changes and replies.
+/* Passes requests, check results and other events to the service registry, and executes the resulting store writes, DNS
+ * changes and replies.
  *
  * For a write, core_event steps the registry and submits the resulting operation to the store. At the end of the
  * iteration, core_tick polls the store and passes its updates to the registry, whose effects edit the DNS names

@@ -1,5 +1,6 @@
-/* Connects the registry, store, publisher, probe scheduler and changelog. The core has no event loop of its own: the
- * control thread, or a test on virtual time, drives it.
+/* Defines the server's core, which connects the service registry to its storage, the published DNS names, the health
+ * check scheduler and the changelog. The core has no event loop of its own: the control thread, or a test on virtual
+ * time, drives it.
  *
  *     core_begin ──► updates from a cluster store
  *     core_event ──► registry_step ──► effects ──► store, publisher, scheduler, changelog; replies are queued

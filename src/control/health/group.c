@@ -1,5 +1,5 @@
-/* Maintains the groups of health checks that one event makes due together. A group exists only while it has members, so
- * its rate limit is forgotten with the last one. */
+/* Groups the health checks that are probed early after the same event, such as a closed connection to their common
+ * target. A group exists only while it has members, so its rate limit is forgotten with the last one. */
 #include "control/health/group.h"
 
 #include <stdlib.h>

@@ -1,5 +1,5 @@
-/* Groups of scheduled checks that one event makes due together, with a rate limit for each group. The groups are kept
- * in a map by a hash, which is their whole identity: a collision causes only a needless probe. */
+/* Groups the health checks that are probed early after the same event, and limits how often each group is triggered.
+ * The groups are kept in a map by a hash, which is their whole identity: a collision causes only a needless probe. */
 #ifndef CONTROL_HEALTH_GROUP_H
 #define CONTROL_HEALTH_GROUP_H
 

@@ -1,4 +1,4 @@
-/* The [health] section of the configuration. */
+/* Declares the options for health checking, the [health] section of the configuration. */
 #ifndef CONTROL_HEALTH_OPTIONS_H
 #define CONTROL_HEALTH_OPTIONS_H
 

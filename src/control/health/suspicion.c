@@ -1,4 +1,4 @@
-/* Detects a dead host by probing its addresses when its client's heartbeat is late.
+/* Detects a dead host by probing its addresses when the client that registered its instances misses a heartbeat.
  *
  * The instances of one client at one address die together, so they share a `struct address_watch`, on every node. It
  * passes through these phases:

@@ -1,5 +1,5 @@
-/* Notices within two seconds that the host of an instance whose client sends heartbeats (the attribute KEEPER) has
- * died. Performs no I/O and reads no clock.
+/* Detects within two seconds that an instance's host has died, by probing the host when its heartbeat is late. This
+ * applies to instances whose client sends heartbeats (the attribute KEEPER). Performs no I/O and reads no clock.
  *
  *     late heartbeat ──► burst of SYNs to each of its addresses ──► none is answered, and a peer agrees ──► suspected
  *

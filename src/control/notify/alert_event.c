@@ -1,4 +1,5 @@
-/* Records alert events in the table and the history, and restores and verifies saved alerts. judge.c decides them. */
+/* Records raised and resolved alerts in the alert table and the event history, and restores and verifies saved alerts.
+ * judge.c decides them. */
 #include "control/notify/alert_event.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* The line format in which alert events are saved for the next process or leader.
+/* Defines the line format in which alert events are saved for a restarted server or the next cluster leader.
  *
  *     0 1 3588300000000002 1797715814000000 0 2 3 web a-1 http://:80/: connection refused
  *     │ │ └ number         └ time           │ │ └ registered       └ reason, after a tab

@@ -1,4 +1,5 @@
-/* The alert table: a hash map by subject, and a list in order of last update.
+/* Keeps the table of active and recently resolved alerts, and evicts old ones. It is a hash map by subject, and a list
+ * in order of last update.
  *
  * Some alerts never resolve, because an expired instance may never return. Resolved alerts and those of unregistered
  * subjects are therefore evictable: they are removed after a day.

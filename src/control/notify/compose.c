@@ -1,4 +1,5 @@
-/* Composes one message from many alerts. It lists each token's most severe and oldest alerts, and counts all.
+/* Composes one notification from the alerts that are due to be sent. It lists each token's most severe and oldest
+ * alerts, and counts all.
  *
  * The message ID is the number of the newest event, which is the same on all nodes. A retry or a new leader therefore
  * produces the same ID, and receivers can drop duplicates. A message with node-local alerts gets a node-specific ID so

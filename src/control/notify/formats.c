@@ -1,4 +1,4 @@
-/* Message formats for mail, chat services and Alertmanager.
+/* Formats an alert notification for mail, chat services and Alertmanager.
  *
  * Mail is pure ASCII, which every server accepts. Quoted-printable encoding (RFC 2045 section 6.7) also avoids long
  * lines and leading dots.

@@ -1,4 +1,5 @@
-/* JSON encoding of messages. External programs depend on the keys, so they must remain stable. */
+/* Encodes an alert notification as the JSON that webhooks and programs receive. They depend on the keys, so they must
+ * remain stable. */
 #include "control/notify/message.h"
 
 #include <inttypes.h>

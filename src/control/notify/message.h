@@ -1,5 +1,5 @@
-/* A notification message, which holds all events of one notifier's grouping window. Webhooks and programs receive it as
- * JSON. */
+/* Defines an alert notification, the message that holds all alert events of one notifier's grouping window. Webhooks
+ * and programs receive it as JSON. */
 #ifndef CONTROL_NOTIFY_MESSAGE_H
 #define CONTROL_NOTIFY_MESSAGE_H
 

@@ -1,5 +1,5 @@
-/* Notification scheduling. Each notifier has three deadlines: the end of its grouping window, its next delivery attempt
- * and its next reminder.
+/* Decides when alerts are sent to each notifier, including grouping, retries and reminders. Each notifier has three
+ * deadlines: the end of its grouping window, its next delivery attempt and its next reminder.
  *
  * A new alert opens the window. When the window closes, all unreported alerts become due and are sent as one message.
  * After delivery they are marked as notified, and their recoveries later go to the same notifiers.

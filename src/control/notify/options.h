@@ -1,4 +1,4 @@
-/* The [notify NAME] sections of the configuration. */
+/* Declares the options that say where and when alerts are sent, the [notify NAME] sections of the configuration. */
 #ifndef CONTROL_NOTIFY_OPTIONS_H
 #define CONTROL_NOTIFY_OPTIONS_H
 

@@ -1,4 +1,5 @@
-/* Internal interface between notify.c (scheduling), compose.c (messages), state.c (persistence) and silence.c. */
+/* Declares the private state of the code that schedules, composes, saves and silences alert notifications. That code is
+ * in notify.c, compose.c, state.c and silence.c. */
 #ifndef CONTROL_NOTIFY_PRIVATE_H
 #define CONTROL_NOTIFY_PRIVATE_H
 

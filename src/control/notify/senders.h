@@ -1,5 +1,6 @@
-/* Decides which node of a cluster sends through each notifier: the first that has it, in the order of the leader and
- * then the live nodes by name. All nodes derive this from the same announcements (control/notify/announcement.h).
+/* Decides which cluster node sends the alerts for each notifier. It is the first node that has the notifier, in the
+ * order of the leader and then the live nodes by name. All nodes derive this from the same announcements
+ * (control/notify/announcement.h).
  *
  * Control thread only; performs no I/O and reads no clock. */
 #ifndef CONTROL_NOTIFY_SENDERS_H

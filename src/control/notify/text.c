@@ -1,5 +1,6 @@
-/* Renders messages as text. The summary serves as a mail subject: it names the services, then the events by severity,
- * as far as they fit. The body adds each event with its time, the state of the services and suggested commands. */
+/* Renders an alert notification as human-readable text. The summary serves as a mail subject: it names the services,
+ * then the events by severity, as far as they fit. The body adds each event with its time, the state of the services
+ * and suggested commands. */
 #include "control/notify/text.h"
 
 #include <inttypes.h>

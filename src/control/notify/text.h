@@ -1,4 +1,4 @@
-/* Renders messages as plain text and for mail, syslog, chat services and Alertmanager. Performs no I/O.
+/* Renders an alert notification as plain text and for mail, syslog, chat services and Alertmanager. Performs no I/O.
  *
  * Names and check output are untrusted. They are sanitised so that they cannot inject headers, lines or terminal
  * control sequences. */

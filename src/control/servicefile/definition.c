@@ -1,5 +1,6 @@
-/* The fields of a service definition. The rows for instance attributes are generated from model/spec/attribute.h, so a
- * new attribute needs a row here only if Consul has a different name for it. */
+/* Decodes the JSON definition of a service, from a service file or an HTTP request, according to a table of its fields.
+ * The rows for instance attributes are generated from model/spec/attribute.h, so a new attribute needs a row here only
+ * if Consul has a different name for it. */
 #include "control/servicefile/definition.h"
 
 #include <stdio.h>

@@ -1,4 +1,5 @@
-/* Key lookup and scalar conversion for the field tables. Nothing here is specific to services or checks. */
+/* Decodes JSON objects, such as service and check definitions, according to tables that give each key's name and type.
+ * Nothing here is specific to services or checks. */
 #include "control/servicefile/field.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* Decodes JSON objects according to tables of fields.
+/* Decodes JSON objects, such as service and check definitions, according to tables that give each key's name and type.
  *
  * Strict mode is for files, which people write: unknown and repeated keys are errors, and ignored keys are warnings.
  * Lenient mode is for HTTP clients, which serialise whole structs: it skips repeated keys and any key that is false, []

@@ -1,5 +1,5 @@
-/* The top-level forms of a service file, and the rules that apply to definitions in files: required fields, leases
- * and unique instances. definition.c decodes each definition, in strict mode. */
+/* Parses a JSON file of service definitions, and enforces the rules for such files: required fields, leases and unique
+ * instances. definition.c decodes each definition, in strict mode. */
 #include "control/servicefile/file.h"
 
 #include <inttypes.h>

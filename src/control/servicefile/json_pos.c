@@ -1,4 +1,5 @@
-/* Traverses a jansson tree and its source text in parallel.
+/* Finds the line of each value in a JSON file for error messages, by traversing jansson's tree and the source text in
+ * parallel.
  *
  * jansson yields members in source order, so an iterator only has to skip over each value in the text. The file is
  * scanned once per nesting level visited. Lines are counted on demand.

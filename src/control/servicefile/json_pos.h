@@ -1,4 +1,4 @@
-/* Tracks the source positions of JSON values, so that an error can name the file, line and path:
+/* Tracks the source positions of JSON values, so that an error can name the file, line and path.
  *
  *     web.json:12: services[1].tags[0]: ...
  *

@@ -1,5 +1,5 @@
-/* Attaches the top-level checks of a service file to services that other files define. A file that receives checks is
- * parsed again with them, so they follow the same rules as its own top-level checks. */
+/* Attaches the health checks that one service file defines at its top level to services that other files define. A file
+ * that receives checks is parsed again with them, so they follow the same rules as its own top-level checks. */
 #include "control/servicefile/merge.h"
 
 #include "base/xalloc.h"

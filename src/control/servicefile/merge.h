@@ -1,4 +1,4 @@
-/* Gives each top-level check of a directory to its service in another file, as Consul does when it merges its files.
+/* Attaches the health checks that one service file defines at its top level to services in other files, as Consul does.
  * Performs no I/O. */
 #ifndef CONTROL_SERVICEFILE_MERGE_H
 #define CONTROL_SERVICEFILE_MERGE_H

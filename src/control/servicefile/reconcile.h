@@ -1,5 +1,6 @@
-/* The set of static instances: the last valid contents of each service file, and which of these instances are in the
- * registry. Performs no I/O. Only static_set_step needs the registry, so another thread may make the other calls.
+/* Keeps the last valid contents of each service file, and adds and removes their instances so that the registry matches
+ * them. These are the static instances. Performs no I/O. Only static_set_step needs the registry, so another thread may
+ * make the other calls.
  *
  *     directory scan   ──► static_set_put, static_set_invalidate, static_set_prune    update the desired state
  *     static_set_plan  ──► static_set_step, repeatedly ──► static_set_finish          apply the differences

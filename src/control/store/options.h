@@ -1,4 +1,4 @@
-/* The [store] section of the configuration. */
+/* Declares the options that say where the registry is stored, the [store] section of the configuration. */
 #ifndef CONTROL_STORE_OPTIONS_H
 #define CONTROL_STORE_OPTIONS_H
 

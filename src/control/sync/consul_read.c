@@ -1,5 +1,6 @@
-/* Turns a service of Consul into an instance like those of catalog/register: it has an external node, and one check
- * that is never run and has the status of Consul's worst. An error affects only this service. */
+/* Converts a service that is imported from Consul's catalog into an instance. Like those of catalog/register, it has an
+ * external node, and one check that is never run and has the status of Consul's worst. An error affects only this
+ * service. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* Formats exported keys and values.
+/* Formats the etcd key and value under which an instance is exported for other programs, such as SkyDNS.
  *
  *     skydns     /skydns/local/service/web/rollcall-a   {"host":"10.0.0.5","port":8080,
  *                                                        "priority":10,"weight":100,"ttl":30}

@@ -1,4 +1,4 @@
-/* Maps imported keys to instances. A new key adds an instance, and deleting the key removes it.
+/* Keeps one instance for each key that is imported from another program's data in etcd or from Consul's catalog.
  *
  * A value that is invalid or that the registry rejects is reported once, until the error changes. If two keys define
  * the same instance, the second is rejected. Rejected instances are retried one second after any instance is

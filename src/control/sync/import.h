@@ -1,5 +1,5 @@
-/* Imports instances that other programs write to etcd: the keys of SkyDNS, CoreDNS and ExternalDNS, the endpoints of
- * etcd's naming package, and the plain "host:port" values of custom registries.
+/* Imports the instances that other programs write to etcd. It reads the keys of SkyDNS, CoreDNS and ExternalDNS, the
+ * endpoints of etcd's naming package, and the plain "host:port" values of custom registries.
  *
  *     [etcd] import ──► sources ──► for each: one full read (resync), then a watch
  *                                      └► key and value ──► service and instance spec ──► sink: add, withdraw

@@ -1,4 +1,5 @@
-/* Shared by import.c, which maps keys to instances, and the sources of keys: import_sync.c for etcd, and consul.c. */
+/* Declares the private state of the importer, which takes instances from other programs' etcd keys and from Consul's
+ * catalog. import.c maps keys to instances; import_sync.c (etcd) and consul.c supply the keys. */
 #ifndef CONTROL_SYNC_IMPORT_PRIVATE_H
 #define CONTROL_SYNC_IMPORT_PRIVATE_H
 

@@ -1,5 +1,6 @@
-/* Parses imported keys and values in each format. After the prefix, a key contains the service name, a slash and an
- * arbitrary suffix, which becomes the instance ID. The value contains the address and port.
+/* Derives an instance to import from an etcd key and value that another program, such as SkyDNS, has written. After the
+ * prefix, a key contains the service name, a slash and an arbitrary suffix, which becomes the instance ID. The value
+ * contains the address and port.
  *
  * The input is untrusted. An error affects only the key that is being parsed. */
 #include <jansson.h>

@@ -1,5 +1,5 @@
-/* Keeps one import source in sync: a full read at one revision (a resync) in pages of PAGE keys, then a watch from the
- * next revision.
+/* Reads and watches one etcd prefix from which instances are imported. A full read at one revision (a resync), in pages
+ * of PAGE keys, is followed by a watch from the next revision.
  *
  * After a lost connection, the watch resumes where it stopped, provided that the etcd cluster ID is unchanged and the
  * revision has not decreased. Otherwise, or if the missing revisions are compacted or too large for one response, the

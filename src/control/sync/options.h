@@ -1,4 +1,4 @@
-/* The [consul] section of the configuration. */
+/* Declares the options for importing services from a running Consul, the [consul] section of the configuration. */
 #ifndef CONTROL_SYNC_OPTIONS_H
 #define CONTROL_SYNC_OPTIONS_H
 

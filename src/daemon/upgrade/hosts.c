@@ -1,6 +1,7 @@
-/* Transfers the resolver cache to the new process. Without it, instances registered by host name would be missing from
- * DNS until their names were resolved again. The file is a memfd for an upgrade, and is in the state directory for a
- * restart. It has a header with the version of the format, and then one line per address:
+/* Passes the resolved addresses of instances' host names to the next server process, in a graceful upgrade or a
+ * restart. Without this resolver cache, instances registered by host name would be missing from DNS until their names
+ * were resolved again. The file is a memfd for an upgrade, and is in the state directory for a restart. It has a header
+ * with the version of the format, and then one line per address:
  *
  *     rollcall-resolver-cache 1
  *     db.example 10.0.0.1

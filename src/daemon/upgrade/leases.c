@@ -1,5 +1,5 @@
-/* Transfers the remaining time of each lease to the new process, because stores do not record deadlines. The format is
- * one line of text per lease, in a memfd.
+/* Passes the remaining time of each lease to the new server process in a graceful upgrade, because stores do not record
+ * deadlines. The format is one line of text per lease, in a memfd.
  *
  * If the memfd cannot be created or a line cannot be parsed, the affected leases start over, as after a restart. */
 #include "config.h" /* _GNU_SOURCE */

@@ -1,5 +1,5 @@
-/* The new process takes over from a running server through a few blocking requests. On any failure it exits, which
- * makes the old process resume.
+/* Lets a new server process take over from the running one in a graceful upgrade, through a few blocking requests. On
+ * any failure it exits, which makes the old process resume.
  *
  * The upgrade fails if the old process does not exist, refuses (its reason is reported), has another protocol version,
  * times out (daemon/upgrade/handover.c), or uses a different store, whose registrations would be lost. After releasing

@@ -1,4 +1,5 @@
-/* An index of the instances whose IDs end like those of an agent, so that AGENT need not scan all instances.
+/* Indexes the instances whose IDs end in an agent's suffix, so that the AGENT command finds an agent's instances
+ * without scanning all.
  *
  * It is a fixed table of lists, because any number of IDs may share a suffix, as in db-1-internal, and a list removes
  * each in constant time. Only an entry with such an ID has a list node. */

@@ -1,4 +1,4 @@
-/* Assigns revisions to changes, and reports the changes as effects.
+/* Assigns a revision number to each change of the registry, and reports the change to the registry's caller.
  *
  * A standalone registry counts its own revisions. In a cluster they come from the store, except for changes that only
  * this node makes. */

@@ -1,4 +1,5 @@
-/* Revisions, and the EFFECT_CHANGE that reports each change. */
+/* Numbers the changes of the registry with revisions, and reports each change to the registry's caller as an
+ * EFFECT_CHANGE. */
 #ifndef MODEL_REGISTRY_CHANGE_H
 #define MODEL_REGISTRY_CHANGE_H
 

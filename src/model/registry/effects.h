@@ -1,4 +1,5 @@
-/* The effects that a registry step returns, and the vector that holds them. */
+/* Defines the effects that the registry returns to its caller after each event: replies to send, writes to store and
+ * changes to publish. */
 #ifndef MODEL_REGISTRY_EFFECTS_H
 #define MODEL_REGISTRY_EFFECTS_H
 

@@ -1,4 +1,4 @@
-/* The hosts whose clients keep instances registered (the attribute KEEPER).
+/* Groups instances by the client that keeps renewing their leases (the attribute KEEPER), and those clients by host.
  *
  *     client_host ──► host_client ──► kept_instance ◄──► instance
  *     an address      a token and a HOLDER

@@ -1,4 +1,4 @@
-/* Services and instances as other features see them: their states, policies and health. */
+/* Defines the public view of the registry's services and instances: their states, policies and health. */
 #ifndef MODEL_REGISTRY_INSTANCE_H
 #define MODEL_REGISTRY_INSTANCE_H
 

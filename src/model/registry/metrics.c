@@ -1,4 +1,5 @@
-/* Metrics of the registry. */
+/* Defines the registry's metrics, such as the numbers of instances, registrations and expired leases, and each token's
+ * quota usage. */
 #include "model/registry/registry.h"
 
 #include <inttypes.h>

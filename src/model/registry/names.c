@@ -1,4 +1,5 @@
-/* The names that zone file records reserve, and the other names that an instance cannot have. */
+/* Rejects registrations whose names are reserved by zone file records, or whose service name ends in a served
+ * domain. */
 #include "model/registry/names.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* Normalized names, and the names that an instance cannot have. */
+/* Normalizes and hashes service names and instance IDs, and rejects the names that a registration may not use. */
 #ifndef MODEL_REGISTRY_NAMES_H
 #define MODEL_REGISTRY_NAMES_H
 

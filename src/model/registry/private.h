@@ -1,4 +1,5 @@
-/* The state of the registry, which only the files of this feature may use. */
+/* Defines struct registry, the private state of the registry of services and instances, which only the registry's own
+ * files may use. */
 #ifndef MODEL_REGISTRY_PRIVATE_H
 #define MODEL_REGISTRY_PRIVATE_H
 

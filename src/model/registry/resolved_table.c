@@ -1,4 +1,5 @@
-/* Few instances use a host name, so the addresses are in a separate map instead of in the entry. */
+/* Holds the resolved IP addresses of instances that were registered by host name. Few instances use a host name, so the
+ * addresses are in a separate map instead of in the entry. */
 #include "model/registry/resolved_table.h"
 
 #include <stdlib.h>

@@ -1,4 +1,5 @@
-/* Holds the resolved addresses of entries. Other files read them with registry_addresses. */
+/* Holds the resolved IP addresses of instances that were registered by host name. Other files read them with
+ * registry_addresses. */
 #ifndef MODEL_REGISTRY_RESOLVED_TABLE_H
 #define MODEL_REGISTRY_RESOLVED_TABLE_H
 

@@ -1,5 +1,5 @@
-/* The evidence that is stored with a verdict. Other nodes show it, and the checks continue from it after a restart or a
- * change of owner. */
+/* Defines the compact summary of check results that is stored with an instance's health state. Other nodes show it, and
+ * the checks continue from it after a restart or a change of owner. */
 #ifndef MODEL_REGISTRY_STORED_EVIDENCE_H
 #define MODEL_REGISTRY_STORED_EVIDENCE_H
 

@@ -1,5 +1,5 @@
-/* Generic access to the attributes of an instance spec, and the comparison that is built on it. Only the repeatable
- * attributes need code here, because each has its own representation. */
+/* Reads, sets and compares the attributes that an instance registered with, such as tags, ports and checks. Only the
+ * repeatable attributes need code here, because each has its own representation. */
 #include "model/spec/attribute.h"
 
 #include <arpa/inet.h>

@@ -1,6 +1,6 @@
-/* The attributes of an instance, defined once. The table drives REGISTER and its help, validation, comparison, LIST,
- * the stores, the HTTP API, service files and the client. A new number, string or flag is one more row at its end.
- * It takes memory only in the instances that set it. */
+/* Defines the attributes that an instance can register with, such as tags, ports and checks, in one table. The table
+ * drives REGISTER and its help, validation, comparison, LIST, the stores, the HTTP API, service files and the client. A
+ * new number, string or flag is one more row at its end. It takes memory only in the instances that set it. */
 #ifndef MODEL_SPEC_ATTRIBUTE_H
 #define MODEL_SPEC_ATTRIBUTE_H
 

@@ -1,4 +1,5 @@
-/* Validates authors and derives their privilege. */
+/* Identifies the client that has registered an instance, its author, and derives what the instance's health checks may
+ * probe. */
 #include "model/spec/author.h"
 
 #include <string.h>

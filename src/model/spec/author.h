@@ -1,4 +1,5 @@
-/* The author of an instance is the client that registered it. It determines what the instance's checks may probe.
+/* Identifies the client that has registered an instance, its author, and derives what the instance's health checks may
+ * probe.
  *
  *     admin          an administrator, a service file or an import from etcd
  *     local:TOKEN    any other client on the server's host, with the name of its token

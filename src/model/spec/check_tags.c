@@ -1,4 +1,5 @@
-/* The check tags of a spec: those that it has because a check with `tag=` passes. They follow its registered tags. */
+/* Reads and updates the tags that an instance has because a health check with `tag=` passes (check tags). They follow
+ * its registered tags. */
 #include "model/spec/spec.h"
 
 #include <string.h>

@@ -1,4 +1,5 @@
-/* An IP address with a TCP port: a virtual address, or the instance to which it leads. */
+/* Parses and formats an IP address with a TCP port, such as a service's virtual address or the address of an
+ * instance. */
 #ifndef MODEL_SPEC_ENDPOINT_H
 #define MODEL_SPEC_ENDPOINT_H
 

@@ -1,5 +1,5 @@
-/* The DNS names under which an instance is listed together with others, as the field "records" of LIST describes them.
- * They are numbered: first the service, then each of the spec's tags, then each of its named ports. */
+/* Enumerates the DNS names that list an instance together with others. The field "records" of LIST describes them. They
+ * are numbered: first the service, then each of the spec's tags, then each of its named ports. */
 #ifndef MODEL_SPEC_LISTED_NAMES_H
 #define MODEL_SPEC_LISTED_NAMES_H
 

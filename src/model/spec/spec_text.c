@@ -1,5 +1,5 @@
-/* Writes attributes as text and JSON, and parses the text. Operators read and edit stores, so the format has only two
- * escapes and the parser treats it as untrusted. */
+/* Writes an instance's attributes, such as tags and checks, as text and JSON, and parses the text. Operators read and
+ * edit stores, so the format has only two escapes and the parser treats it as untrusted. */
 #include "model/spec/spec_text.h"
 
 #include <stdio.h>

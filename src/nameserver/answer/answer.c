@@ -1,5 +1,6 @@
-/* Turns a batch of queries into responses in place. For an ordinary query: parse it, find the node of its name, select
- * the RRset, and write the header and OPT. answer_special handles errors and unusual queries.
+/* Answers a batch of DNS queries, and writes each response in the buffer of its query. For an ordinary query: parse it,
+ * find the node of its name, select the RRset, and write the header and OPT. answer_special handles errors and unusual
+ * queries.
  *
  * With a million names, lookups miss the CPU cache, and each step depends on the previous one. The whole batch
  * therefore goes through each step together, and each step prefetches the memory for the next:

@@ -1,7 +1,7 @@
-/* The query fast path. Each response is built in place in the buffer of its query, whose ID and question section do not
- * move. This code does not lock, log, read a clock or wait for another thread, and it allocates only to build a
- * template that is not in the worker's cache. Call it inside an RCU read section (the thread is registered and
- * online). */
+/* Answers DNS queries from the published data, on a worker thread. Each response is built in place in the buffer of its
+ * query, whose ID and question section do not move. This code does not lock, log, read a clock or wait for another
+ * thread, and it allocates only to build a template that is not in the worker's cache. Call it inside an RCU read
+ * section (the thread is registered and online). */
 #ifndef NAMESERVER_ANSWER_ANSWER_H
 #define NAMESERVER_ANSWER_ANSWER_H
 

@@ -1,5 +1,5 @@
-/* Name compression in RDATA (RFC 1035 section 4.1.4). These functions read only names that the server has written or
- * validated. Offsets are relative to the packet. Internal to answer/. */
+/* Compresses the domain names in the RDATA of a DNS response (RFC 1035 section 4.1.4). These functions read only names
+ * that the server has written or validated. Offsets are relative to the packet. Internal to answer/. */
 #ifndef NAMESERVER_ANSWER_COMPRESS_H
 #define NAMESERVER_ANSWER_COMPRESS_H
 

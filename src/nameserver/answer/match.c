@@ -1,6 +1,7 @@
-/* Finds the zone data that governs a query name. The search is that of RFC 1034 section 4.3.2, as amended by RFC 4592
- * and RFC 6672. It descends from the apex, with one table lookup per label, until it meets a zone cut, a DNAME or a
- * missing name. A long query name therefore costs no more lookups than the zone has levels.
+/* Looks up a query name within its zone, and finds the name itself, a wildcard, a delegation or a DNAME. The search is
+ * that of RFC 1034 section 4.3.2, as amended by RFC 4592 and RFC 6672. It descends from the apex, with one table lookup
+ * per label, until it meets a zone cut, a DNAME or a missing name. A long query name therefore costs no more lookups
+ * than the zone has levels.
  *
  * Registered names exist like static ones, whatever their health, so a wildcard covers neither them nor the names below
  * them. */

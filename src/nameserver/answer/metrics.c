@@ -1,4 +1,5 @@
-/* Metrics of authoritative responses. Each worker has its own counters, which are summed here. */
+/* Defines the metrics of authoritative DNS responses, such as the counts by query type and RCODE. Each worker has its
+ * own counters, which are summed here. */
 #include <stdio.h>
 
 #include "nameserver/answer/db/snapshot.h"

@@ -1,6 +1,6 @@
-/* Decides which members a registered name has in its records. A service, tag or named port has its served members, or
- * those that on_empty adds if none is served. A peers name has all members. An instance name has its instance,
- * whatever its state.
+/* Decides which instances (members) appear in the DNS records of a registered name. A service, tag or named port has
+ * its served members, or those that on_empty adds if none is served. A peers name has all members. An instance name has
+ * its instance, whatever its state.
  *
  *     region.h   which region's members the client receives, and under which addresses
  *     policy.h   how priorities, weights and max_answers apply to addresses

@@ -1,4 +1,5 @@
-/* Turns the members of a registered name into the records of one type, on a worker. Internal to answer/. */
+/* Builds the DNS records of one type for a registered name from its instances (members), on a worker thread. Internal
+ * to answer/. */
 #ifndef NAMESERVER_ANSWER_RECORDS_H
 #define NAMESERVER_ANSWER_RECORDS_H
 

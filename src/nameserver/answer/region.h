@@ -1,6 +1,5 @@
-/* The part that regions play in a response: the client's region, the region whose instances it receives, and the
- * addresses under which it reaches them. Region 0 means none for a client and all for instances. Only
- * answer/ and publish/ use it. */
+/* Determines a DNS client's region, the region whose instances it receives, and the addresses under which it reaches
+ * them. Region 0 means none for a client and all for instances. Only answer/ and publish/ use it. */
 #ifndef NAMESERVER_ANSWER_REGION_H
 #define NAMESERVER_ANSWER_REGION_H
 

@@ -1,4 +1,4 @@
-/* State of a response that is being written after its question section. Internal to answer/. */
+/* Holds the state of a DNS response while its records are written after the question section. Internal to answer/. */
 #ifndef NAMESERVER_ANSWER_RESPONSE_H
 #define NAMESERVER_ANSWER_RESPONSE_H
 

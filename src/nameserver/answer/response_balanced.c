@@ -1,5 +1,5 @@
-/* Writes the A and AAAA records that depend on the client: identifies the client, advances its rotation, and copies the
- * records that nameserver/answer/db/balance.h selects. */
+/* Writes the A and AAAA records of a load-balanced response, which rotate separately for each DNS client. It identifies
+ * the client, advances its rotation, and copies the records that nameserver/answer/db/balance.h selects. */
 #include "nameserver/answer/response.h"
 
 #include <string.h>

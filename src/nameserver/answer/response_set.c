@@ -1,5 +1,6 @@
-/* Copies an RRset from a template into a response. The common case is one memcpy from the record ring. A shorter TTL, a
- * different owner and the owner pointers of additional records are then patched in the packet.
+/* Copies a prebuilt RRset from its template into a DNS response, rotated and cut to the size that fits. The common case
+ * is one memcpy from the record ring. A shorter TTL, a different owner and the owner pointers of additional records are
+ * then patched in the packet.
  *
  * The rotation index (a counter, a random number or zero) selects the first record. Additional records follow in the
  * same order as the answer records.

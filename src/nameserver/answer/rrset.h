@@ -1,5 +1,5 @@
-/* Encodes given members as the records of one type. nameserver/answer/records.c decides which members those are.
- * Internal to answer/. */
+/* Encodes given instances (members) as an A, AAAA, SRV or TXT RRset. nameserver/answer/records.c decides which members
+ * those are. Internal to answer/. */
 #ifndef NAMESERVER_ANSWER_RRSET_H
 #define NAMESERVER_ANSWER_RRSET_H
 

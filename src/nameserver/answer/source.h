@@ -1,5 +1,6 @@
-/* Finds the template for a name that exists. A static name has its template in its node. For a registered name, the
- * worker looks in its cache and builds the template if it is missing or outdated. Internal to answer/.
+/* Finds the prebuilt DNS records (the response template) of a name that exists. A static name has its template in its
+ * node. For a registered name, the worker looks in its cache and builds the template if it is missing or outdated.
+ * Internal to answer/.
  *
  * The steps are separate so that a batch can prefetch between them; source_select takes all of them at once:
  *

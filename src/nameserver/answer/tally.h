@@ -1,5 +1,5 @@
-/* Counts the responses of one batch on the stack, so that the worker's counters are updated once per batch. Internal to
- * answer/. */
+/* Counts the DNS responses of one batch by result, on the stack, so that the worker's metrics are updated once per
+ * batch. Internal to answer/. */
 #ifndef NAMESERVER_ANSWER_TALLY_H
 #define NAMESERVER_ANSWER_TALLY_H
 

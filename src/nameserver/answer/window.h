@@ -1,4 +1,5 @@
-/* Samples the members of a long list, so that a template need not hold all of them. Internal to answer/. */
+/* Samples the instances of a large service, so that its prebuilt DNS records (the template) need not hold all of them.
+ * Internal to answer/. */
 #ifndef NAMESERVER_ANSWER_WINDOW_H
 #define NAMESERVER_ANSWER_WINDOW_H
 

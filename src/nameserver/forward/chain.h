@@ -1,4 +1,5 @@
-/* Decides how far a response can be trusted, given the local domains and the source that sent it. */
+/* Decides how much of a DNS response's CNAME chain can be trusted, given the local domains and the server that sent
+ * it. */
 #ifndef NAMESERVER_FORWARD_CHAIN_H
 #define NAMESERVER_FORWARD_CHAIN_H
 

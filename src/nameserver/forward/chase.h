@@ -1,5 +1,5 @@
-/* Completes a response that no single source can give, by following CNAMEs and referrals. A function that returns the
- * client's response also stores its length in `*len`. */
+/* Follows CNAMEs and referrals across local data and upstream servers to complete a DNS response. A function that
+ * returns the client's response also stores its length in `*len`. */
 #ifndef NAMESERVER_FORWARD_CHASE_H
 #define NAMESERVER_FORWARD_CHASE_H
 

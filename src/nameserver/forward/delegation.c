@@ -1,5 +1,6 @@
-/* Turns a referral (RFC 1034 section 4.3.2) into a route. The servers of delegated zones occupy the upstream slots that
- * the configuration leaves free, so they get the same selection, retries and spoofing protection as upstreams. */
+/* Reads a DNS referral (RFC 1034 section 4.3.2), and lets the forwarder query the name servers of the delegated zone.
+ * The servers of delegated zones occupy the upstream slots that the configuration leaves free, so they get the same
+ * selection, retries and spoofing protection as upstreams. */
 #include "nameserver/forward/delegation.h"
 
 #include "dns/proto.h"

@@ -1,4 +1,5 @@
-/* Referrals, and the servers of delegated zones. `at` is the offset of a response's first record. */
+/* Reads DNS referrals, and lets the forwarder query the name servers of delegated zones. `at` is the offset of a
+ * response's first record. */
 #ifndef NAMESERVER_FORWARD_DELEGATION_H
 #define NAMESERVER_FORWARD_DELEGATION_H
 

@@ -1,5 +1,5 @@
-/* Cross-cluster failover. When a local name has no instance to serve, the remote clusters are queried in order for the
- * same name in their subdomain.
+/* Fails a DNS query over to remote clusters when its name has no local instance to serve. The clusters are queried in
+ * order for the same name in their subdomain.
  *
  *     web.service.local ──► web.dc2.service.local ──► no instance ──► web.dc3.service.local ──► 10.3.0.1
  *          ▲                                                                                       │

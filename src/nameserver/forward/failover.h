@@ -1,4 +1,4 @@
-/* Failover of a local name to other clusters. */
+/* Fails a DNS query over to remote clusters when its name has no local instance to serve. */
 #ifndef NAMESERVER_FORWARD_FAILOVER_H
 #define NAMESERVER_FORWARD_FAILOVER_H
 

@@ -1,5 +1,6 @@
-/* Manages in-flight queries and the clients that wait for them. All slots are allocated at startup and first touched
- * when a burst needs them, so a query allocates nothing. Identical queries are coalesced into one upstream query.
+/* Manages the DNS forwarder's in-flight upstream queries, and the clients that wait for them. All slots are allocated
+ * at startup and first touched when a burst needs them, so a query allocates nothing. Identical queries are coalesced
+ * into one upstream query.
  *
  * A client may hold as many waiter slots as remain free, so one client gets at most half and leaves room for others.
  * A further query displaces a waiter of a flood (share.c), or else receives SERVFAIL immediately, which makes the

@@ -1,4 +1,4 @@
-/* Detection of forwarding loops. */
+/* Detects and avoids DNS forwarding loops, in which an upstream server sends queries back to this server. */
 #ifndef NAMESERVER_FORWARD_LOOP_H
 #define NAMESERVER_FORWARD_LOOP_H
 

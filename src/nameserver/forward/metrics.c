@@ -1,4 +1,4 @@
-/* Metrics of forwarding. */
+/* Defines the DNS forwarder's metrics, such as cache hits, timeouts and the round-trip time of each upstream server. */
 #include <inttypes.h>
 #include <string.h>
 

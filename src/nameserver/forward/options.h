@@ -1,4 +1,4 @@
-/* The [forward] and [forward DOMAIN] sections. */
+/* Defines the DNS forwarder's configuration, which comes from the [forward] and [forward DOMAIN] sections. */
 #ifndef NAMESERVER_FORWARD_OPTIONS_H
 #define NAMESERVER_FORWARD_OPTIONS_H
 

@@ -1,4 +1,4 @@
-/* The attempts of an in-flight query: sending, retrying and closing them. */
+/* Sends a forwarded DNS query to the upstream servers, and retries it until one responds or its deadline passes. */
 #ifndef NAMESERVER_FORWARD_RETRY_H
 #define NAMESERVER_FORWARD_RETRY_H
 

@@ -1,4 +1,4 @@
-/* Responses that need no upstream query. */
+/* Answers a query in the DNS forwarder without asking an upstream server, for example from the cache. */
 #ifndef NAMESERVER_FORWARD_SUBMIT_H
 #define NAMESERVER_FORWARD_SUBMIT_H
 

@@ -1,6 +1,6 @@
-/* Selects upstreams and their sockets. An upstream's health, its round-trip time and consecutive timeouts, is measured
- * on real queries. Queries go to the best upstream. The others occasionally receive a duplicate, which detects their
- * recovery without making a client wait.
+/* Selects the upstream DNS server and the socket for each forwarded query. An upstream's health, its round-trip time
+ * and consecutive timeouts, is measured on real queries. Queries go to the best upstream. The others occasionally
+ * receive a duplicate, which detects their recovery without making a client wait.
  *
  * Timeouts rank an upstream last but never disable it, because the queried names may be at fault. Only a flood of
  * queries skips an unreachable upstream, because each attempt would replace a socket. */

@@ -1,5 +1,5 @@
-/* The health of upstreams, their selection, and their sockets. `server` is an index into forward.upstreams, and
- * `servers` is a bit mask of such indexes. */
+/* Tracks the health of the upstream DNS servers, and selects the server and the socket for each forwarded query.
+ * `server` is an index into forward.upstreams, and `servers` is a bit mask of such indexes. */
 #ifndef NAMESERVER_FORWARD_UPSTREAM_H
 #define NAMESERVER_FORWARD_UPSTREAM_H
 

@@ -1,4 +1,5 @@
-/* Reads and writes the forwarder's packets. The RDATA of a response is passed on for the client to validate. */
+/* Builds and parses the DNS messages that the forwarder exchanges with upstream servers and clients. The RDATA of a
+ * response is passed on for the client to validate. */
 #include "nameserver/forward/wire.h"
 
 #include <string.h>

@@ -1,4 +1,4 @@
-/* Metrics of the resolver cache. */
+/* Defines the metrics of the cache that resolves the host names of instances and upstream servers. */
 #include "nameserver/hostnames/cache.h"
 
 #define AT(member) METRIC_MEMBER(struct host_cache_counts, member)

@@ -1,4 +1,5 @@
-/* Reads the response to an A or AAAA query of the resolver. A name server is not believed about this server's names. */
+/* Reads the addresses of a host name from the response to an A or AAAA query. A name server is not believed about this
+ * server's names. */
 #ifndef NAMESERVER_HOSTNAMES_RESPONSE_H
 #define NAMESERVER_HOSTNAMES_RESPONSE_H
 

@@ -1,4 +1,5 @@
-/* Metrics of the published names and of regional spillover. */
+/* Defines the metrics of the published DNS names, and of clients that are sent to another region's instances
+ * (spillover). */
 #include <inttypes.h>
 
 #include "nameserver/publish/private.h"

@@ -1,4 +1,4 @@
-/* Tracks and publishes the names that have member lists: one per service, tag, named port and stated ID.
+/* Tracks and publishes the DNS names that list instances (members): one per service, tag, named port and stated ID.
  *
  * Publishing a name completes its draft with the service's policy and swaps it in. Table nodes are touched only if the
  * name appears, disappears or changes its aliases. */

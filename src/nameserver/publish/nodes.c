@@ -1,5 +1,5 @@
-/* The DNS names of the cluster nodes and of the named hosts, and the reverse names of the latter. They are static
- * names, so a query needs no code of its own for them.
+/* Publishes the DNS names of the cluster's nodes and of the hosts that run an agent, and the reverse names of those
+ * hosts. They are static names, so a query needs no code of its own for them.
  *
  * HOST.node can also be an ID or a tag of a service called node, as the exporters of Prometheus often are. The service
  * has the name, unless it is that of a cluster node or of an invited host. */

@@ -1,4 +1,5 @@
-/* Structures and functions shared by the files of publish/. Control thread only.
+/* Declares the private structures and functions of the publisher, which turns the registry into the data that DNS
+ * workers read.
  *
  *     service->publish ──► pub_name of the service ◄──► pub_names of its tags and named ports
  *                             └──► member list: published, and a draft while the name is dirty ──► members

@@ -1,6 +1,7 @@
-/* The publisher builds the answer database from the registry. publish_effect edits the member lists of the names that
- * a change affects, and publish_flush swaps them in. Replaced data is freed by a later flush
- * (base/rcu.h), so nothing here waits for a worker. Control thread only; `now_ms` is on the lease clock. */
+/* Publishes the registry's services and instances to the database from which the worker threads answer DNS queries.
+ * publish_effect edits the member lists of the names that a change affects, and publish_flush swaps them in. Replaced
+ * data is freed by a later flush (base/rcu.h), so nothing here waits for a worker. Control thread only; `now_ms` is on
+ * the lease clock. */
 #ifndef NAMESERVER_PUBLISH_PUBLISH_H
 #define NAMESERVER_PUBLISH_PUBLISH_H
 

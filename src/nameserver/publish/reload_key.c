@@ -1,7 +1,7 @@
-/* Builds the key that shows whether a reload needs a new snapshot. The key serialises the domains, their zone file
- * records, the addresses and TTLs of synthesised records, the minimum TTL, and the region and failover options.
- * Variable-length fields have a length prefix, so equal keys imply equal inputs. Line numbers are omitted, but record
- * order is included because responses preserve it.
+/* Builds a comparison key that shows whether a configuration reload must rebuild the snapshot of published DNS data.
+ * The key serialises the domains, their zone file records, the addresses and TTLs of synthesised records, the minimum
+ * TTL, and the region and failover options. Variable-length fields have a length prefix, so equal keys imply equal
+ * inputs. Line numbers are omitted, but record order is included because responses preserve it.
  *
  * The key is not hashed, because a collision would keep outdated records in service. It takes about as much memory as
  * the zone's records. */

@@ -1,4 +1,5 @@
-/* A depth-first search from a host name, through CNAME records and aliases, to IP addresses.
+/* Resolves an instance's host name against the published DNS names, by a depth-first search through CNAME records and
+ * aliases.
  *
  * The search never uses the addresses that an alias already has, nor whether it has any. It follows the alias's name
  * again instead, and enters each name once. The result therefore depends only on real addresses and their health, so a

@@ -1,5 +1,5 @@
-/* Creates the table nodes of one name, domain by domain: the name itself, its SRV aliases, all.NAME and peers.NAME.
- * All of them lead to the name's member list.
+/* Adds a service, tag or named port to the table of DNS names, in each domain: the name itself, its SRV aliases,
+ * all.NAME and peers.NAME. All of these nodes lead to the name's member list.
  *
  * A static name that is more than a supplement takes precedence, node by node, so a name may be shadowed while its
  * alias is published. A shadowed service keeps its node as an empty non-terminal, because its instance names are

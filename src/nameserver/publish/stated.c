@@ -1,6 +1,6 @@
-/* Publishes the DNS names of stated IDs, which are second IDs of instances (ATTRIBUTE_STATED_ID). Unlike an exact ID,
- * several instances can share one, so it has a member list. Its slots ignore health: a member is MEMBER_UP while its
- * client is heard, and MEMBER_DOWN otherwise. */
+/* Publishes the DNS name of an instance's optional second ID, which several instances can share (ATTRIBUTE_STATED_ID).
+ * Unlike an exact ID, such a stated ID therefore has a member list. Its slots ignore health: a member is MEMBER_UP
+ * while its client is heard, and MEMBER_DOWN otherwise. */
 #include "nameserver/publish/private.h"
 
 #include "base/text/cstr.h"

@@ -1,5 +1,6 @@
-/* The virtual addresses in effect, and the instances to which they lead; see docs/design/virtual.md. Pointers to a
- * struct config_virtual are valid until the next publish_configure. Control thread only. */
+/* Looks up virtual addresses, which are fixed IP addresses for services, and the instances to which they lead. See
+ * docs/design/virtual.md. Pointers to a struct config_virtual are valid until the next publish_configure. Control
+ * thread only. */
 #ifndef NAMESERVER_PUBLISH_VIRTUAL_H
 #define NAMESERVER_PUBLISH_VIRTUAL_H
 

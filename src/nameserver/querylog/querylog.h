@@ -1,5 +1,6 @@
-/* Distributes logged responses to readers, which poll with QUERIES or /v1/queries. A reader has either a buffer of
- * entries or rankings. Control thread only. See docs/design/querylog.md. */
+/* Distributes the log of DNS queries and responses to its readers, which are clients that poll with QUERIES or
+ * /v1/queries. A reader has either a buffer of entries or rankings. Control thread only. See
+ * docs/design/querylog.md. */
 #ifndef NAMESERVER_QUERYLOG_QUERYLOG_H
 #define NAMESERVER_QUERYLOG_QUERYLOG_H
 

@@ -1,6 +1,6 @@
-/* Accepts TCP connections and enforces their limits. Connections are listed in order of last activity. The oldest is
- * closed at its idle timeout, or earlier to admit a new one, so clients that hold connections open displace each other
- * rather than active clients.
+/* Accepts DNS over TCP connections and enforces their limits. Connections are listed in order of last activity. The
+ * oldest is closed at its idle timeout, or earlier to admit a new one, so clients that hold connections open displace
+ * each other rather than active clients.
  *
  * At the per-address limit, a new connection replaces one from that address, because all programs of a host share it.
  * When file descriptors run out, the oldest connection is closed and accept is retried; if there is none to close,

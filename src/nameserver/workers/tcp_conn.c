@@ -1,4 +1,4 @@
-/* Reads queries from one TCP connection and writes the responses.
+/* Reads DNS queries from one TCP connection and writes the responses.
  *
  * A connection normally needs no buffers of its own. Data is read into the thread's input buffer, each query is copied
  * to the thread's output buffer and answered in place after its length prefix, and one send writes all responses.

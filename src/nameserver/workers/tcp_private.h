@@ -1,4 +1,5 @@
-/* Shared by tcp.c (accepting and connection limits) and tcp_conn.c (reading and writing). */
+/* Defines the private state of DNS over TCP connections. tcp.c (accepting and connection limits) and tcp_conn.c
+ * (reading and writing) share it. */
 #ifndef NAMESERVER_WORKERS_TCP_PRIVATE_H
 #define NAMESERVER_WORKERS_TCP_PRIVATE_H
 

@@ -1,5 +1,5 @@
-/* The UDP fast path: two system calls and one clock read for up to BATCH queries. Each response overwrites its query
- * and is sent with the same message header, so nothing is copied, allocated or locked.
+/* Serves DNS over UDP, with two system calls and one clock read for up to BATCH queries. Each response overwrites its
+ * query and is sent with the same message header, so nothing is copied, allocated or locked.
  *
  *     recvmmsg ──► slot 0: query -> response ────┐
  *                  slot 1: query -> no response  ├─► runs of responses ──► sendmmsg

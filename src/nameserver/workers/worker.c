@@ -1,4 +1,4 @@
-/* A worker thread runs one event loop, with a UDP and a TCP socket per listen address.
+/* Runs a DNS worker thread, which has one event loop with a UDP and a TCP socket per listen address.
  *
  * Between polls the thread is online for RCU and may hold published data (base/rcu.h). libev's release and acquire
  * callbacks take it offline during each poll, so a sleeping worker never delays memory reclamation.

@@ -1,6 +1,7 @@
-/* The configuration. A schema lists the sections; the rows of each section drive the parser, the defaults, the reload
- * check and the man page. The sections that several features read are members of struct config. Each other section is
- * defined in FEATURE/options.[ch], with an accessor whose result lives as long as the config. */
+/* Declares the server's parsed configuration, and the functions that load it. A schema lists the sections; the rows of
+ * each section drive the parser, the defaults, the reload check and the man page. The sections that several features
+ * read are members of struct config. Each other section is defined in FEATURE/options.[ch], with an accessor whose
+ * result lives as long as the config. */
 #ifndef PLATFORM_CONFIG_CONFIG_H
 #define PLATFORM_CONFIG_CONFIG_H
 

@@ -1,4 +1,4 @@
-/* Reads the INI text and the command-line overrides into a struct ini_file.
+/* Reads the INI text of the configuration and the command-line overrides into sections, keys and unparsed values.
  *
  * inih splits keys from values and strips comments. We feed it through our own line reader, because Debian's build
  * silently truncates lines at 195 bytes and section names at 49, counts the rest of a truncated line as another line,

@@ -1,4 +1,5 @@
-/* Option types for lists and structured values: listeners, networks, domains, files, addresses and health checks.
+/* Parses the configuration options whose values are lists or have a structure: listeners, networks, domains, files,
+ * addresses and health checks.
  *
  * Lists are comma-separated, and white space around the elements is ignored. The elements are parsed into a fixed-size
  * array. One invalid element makes the whole list invalid. */

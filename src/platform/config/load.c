@@ -1,4 +1,4 @@
-/* Converts the strings of a struct ini_file to a struct config.
+/* Parses and validates the text values of a configuration file, applies the defaults, and builds a struct config.
  *
  * Each option is set once, from the file or from its default, and by the same parser, so the defaults are validated
  * too. Named sections are loaded last, because a service inherits from [dns]. The first error ends the load and frees

@@ -1,4 +1,5 @@
-/* Checks, merges, compares and prints shared settings. They stay text throughout, so nothing here knows an option. */
+/* Checks, merges, compares and prints the shared settings, which an administrator publishes once for all nodes of a
+ * cluster. They stay text throughout, so nothing here knows an option. */
 #include "platform/config/shared.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* Scalar option types: counts, durations, sizes, booleans, keywords and strings.
+/* Parses the configuration options that have scalar values: counts, durations, sizes, booleans, keywords and strings.
  *
  * Each type parses a string into its field and checks the option's bounds. Every error message describes a valid
  * value. */

@@ -1,4 +1,5 @@
-/* State shared by grpc.c, which handles calls and frames, and grpc_wire.c, which handles the socket and timers. */
+/* Declares the gRPC client's connection state, which grpc.c (calls and frames) and grpc_wire.c (socket and timers)
+ * share. */
 #ifndef PLATFORM_NET_GRPC_PRIVATE_H
 #define PLATFORM_NET_GRPC_PRIVATE_H
 

@@ -1,5 +1,6 @@
-/* Schedules the steps of a TLS handshake. Any client can cause milliseconds of work with a ClientHello, so each step
- * waits for the socket and then for its turn among the slices. Control thread only. */
+/* Schedules the steps of incoming TLS handshakes, so that they cannot monopolize the event loop. Any client can cause
+ * milliseconds of work with a ClientHello, so each step waits for the socket and then for its turn among the slices.
+ * Control thread only. */
 #ifndef PLATFORM_NET_HANDSHAKES_H
 #define PLATFORM_NET_HANDSHAKES_H
 

@@ -1,5 +1,5 @@
-/* Listening sockets from the configuration. All are non-blocking and close-on-exec. An IP address need not exist when
- * its socket is opened; the socket receives traffic whenever the host has the address. */
+/* Opens a listening socket for an address from the configuration. Each socket is non-blocking and close-on-exec. An IP
+ * address need not exist when its socket is opened; the socket receives traffic whenever the host has the address. */
 #ifndef PLATFORM_NET_LISTEN_H
 #define PLATFORM_NET_LISTEN_H
 

@@ -1,4 +1,5 @@
-/* Opens the configured listeners in order. The first failure closes those that are already open. */
+/* Opens all listening sockets of the server, in the configured order. The first failure closes those that are already
+ * open. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "platform/net/sockets.h"

@@ -1,4 +1,4 @@
-/* Socket options and ancillary data. */
+/* Sets the options of TCP connections, such as keepalives, and defines the size of a datagram's ancillary data. */
 #ifndef PLATFORM_NET_SOCKOPT_H
 #define PLATFORM_NET_SOCKOPT_H
 

@@ -1,4 +1,4 @@
-/* The code that runs in the child between fork and exec.
+/* Forks the process for a health check script or notification program, and sets it up between fork and exec.
  *
  * Another thread may have held any lock at the time of the fork, so this code makes only system calls. It must not
  * allocate memory or use stdio.

@@ -1,4 +1,4 @@
-/* Forks a child process and prepares it for exec. */
+/* Forks the process for a health check script or notification program, and prepares it for exec. */
 #ifndef PLATFORM_SYS_EXEC_CHILD_H
 #define PLATFORM_SYS_EXEC_CHILD_H
 

@@ -1,5 +1,5 @@
-/* Builds the environment of a child process. This happens before the fork, because the child of a threaded process must
- * not allocate memory. */
+/* Builds the environment variables of a health check script or notification program. This happens before the fork,
+ * because the child of a threaded process must not allocate memory. */
 #include "platform/sys/exec_env.h"
 
 #include <ctype.h>

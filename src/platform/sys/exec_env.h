@@ -1,4 +1,5 @@
-/* Builds the environment of a child process. Nothing is inherited from the server's environment. */
+/* Builds the environment variables of a health check script or notification program. Nothing is inherited from the
+ * server's environment. */
 #ifndef PLATFORM_SYS_EXEC_ENV_H
 #define PLATFORM_SYS_EXEC_ENV_H
 

@@ -1,4 +1,5 @@
-/* Prepares programs for execution by splitting the command and looking up the user.
+/* Prepares the configured health check scripts and notification programs for execution, by splitting each command and
+ * looking up its user.
  *
  * These steps can block or fail, so they run at startup and on reload, where an administrator sees the error. Only
  * system calls remain between fork and exec.

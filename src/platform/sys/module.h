@@ -1,4 +1,4 @@
-/* The interface between the daemon and a feature.
+/* Defines the callbacks and events through which the daemon runs, reloads and stops each of its feature modules.
  *
  *     load ──► (privileges are dropped) ──► NAME_module_start ──► events, reloads ──► stop ──► fini
  *

@@ -1,4 +1,5 @@
-/* The user, capabilities and descriptor limit of the process. Change them before starting threads. */
+/* Drops the server's user privileges and capabilities, and raises its limit of open files. Call these functions before
+ * starting threads. */
 #ifndef PLATFORM_SYS_PRIVILEGES_H
 #define PLATFORM_SYS_PRIVILEGES_H
 

@@ -1,4 +1,4 @@
-/* Thread creation. */
+/* Starts a thread with signals blocked, so that the control thread receives them. */
 #ifndef PLATFORM_SYS_THREAD_H
 #define PLATFORM_SYS_THREAD_H
 

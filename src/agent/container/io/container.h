@@ -1,4 +1,5 @@
-/* One container that the agent follows, and the state that all containers share. Private to this directory. */
+/* Declares the agent's record of one Docker or Podman container, and the table that holds all these records. Private to
+ * this directory. */
 #ifndef AGENT_CONTAINER_IO_CONTAINER_H
 #define AGENT_CONTAINER_IO_CONTAINER_H
 

@@ -1,6 +1,6 @@
-/* Follows all container engines of this host, and passes their events and listings to the table of containers. All
- * engines share one table, so a container that is visible on two sockets, as when docker.sock is a link to Podman's
- * socket, belongs to the first and is registered once. */
+/* Registers this host's Docker and Podman containers by passing the events and listings of every engine to the agent's
+ * table of containers. All engines share one table, so a container that is visible on two sockets, as when docker.sock
+ * is a link to Podman's socket, belongs to the first and is registered once. */
 #include "agent/container/io/containers.h"
 
 #include <arpa/inet.h>

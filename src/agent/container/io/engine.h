@@ -1,5 +1,5 @@
-/* Follows one container engine: negotiates the API version, subscribes to the events, lists the containers now and
- * then, and starts over whenever any of that fails. The engine need not exist. */
+/* Watches one Docker or Podman engine for the agent, and reports its container events and periodic container listings.
+ * It negotiates the API version first, and starts over whenever a step fails. The engine need not exist. */
 #ifndef AGENT_CONTAINER_IO_ENGINE_H
 #define AGENT_CONTAINER_IO_ENGINE_H
 

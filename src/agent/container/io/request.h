@@ -1,4 +1,5 @@
-/* A GET request to a container engine's Unix socket. The response is passed on as JSON objects (objects.h). */
+/* Sends an HTTP GET request to the Unix socket of a Docker or Podman engine. The response is passed on as JSON objects
+ * (objects.h). */
 #ifndef AGENT_CONTAINER_IO_REQUEST_H
 #define AGENT_CONTAINER_IO_REQUEST_H
 

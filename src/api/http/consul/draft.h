@@ -1,6 +1,6 @@
-/* A draft is a registration that the Consul-compatible API is preparing. It starts from a request
- * (control/servicefile/definition.h decodes it) or from a registered instance whose checks change, and adds what only
- * the HTTP API has: Consul's IDs and the retention of checks.
+/* Builds and validates a draft of the registration that a request to the Consul-compatible API asks for. A draft starts
+ * from a request (control/servicefile/definition.h decodes it) or from a registered instance whose checks change, and
+ * adds what only the HTTP API has: Consul's IDs and the retention of checks.
  *
  * Functions that return int return 0, or ERR_BADARG or ERR_LIMIT with a message for the client. The JSON and the
  * instance that a draft is given must outlive it. */

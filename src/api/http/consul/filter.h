@@ -1,4 +1,4 @@
-/* Implements Consul's ?filter expressions:
+/* Parses and evaluates Consul's ?filter expressions, which select the elements of an HTTP response. For example:
  *
  *     ServiceName == demo and not ("v1" in ServiceTags or ServiceMeta.version == "2") and Node matches "^eu-"
  *

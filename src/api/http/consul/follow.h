@@ -1,4 +1,5 @@
-/* Updates the instances that use this host's address when that address changes, for the Consul-compatible API.
+/* Registers instances again when this host's address changes, if the Consul-compatible API registered them without an
+ * address of their own.
  *
  * In Consul, a service without an address has that of its agent, whatever that is at the time. Here such an instance is
  * stored with an address and marked with META_AGENT, and is registered again when this host's address changes. */

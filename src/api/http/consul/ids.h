@@ -1,5 +1,6 @@
-/* Maps Consul IDs to instances. A rollcall instance ID is a DNS label that is unique per service. A Consul ServiceID or
- * CheckID is an arbitrary string that is unique per agent, so the original is stored in the instance's metadata.
+/* Translates between Consul's ServiceIDs and CheckIDs and rollcall's instances. A rollcall instance ID is a DNS label
+ * that is unique per service. A Consul ServiceID or CheckID is an arbitrary string that is unique per agent, so the
+ * original is stored in the instance's metadata.
  *
  *     ServiceID                      instance ID                  metadata
  *     demo-1                         demo-1                       consul-id=demo-1

@@ -1,4 +1,5 @@
-/* Derives the Consul agent that an HTTP request addresses, and the Consul node of an instance.
+/* Emulates Consul's agents and nodes: derives which agent an HTTP request addresses, and on which node an instance
+ * appears.
  *
  * There are no objects for nodes. An instance records where it came from, and the names are derived for each request,
  * so a change of [http] agent_per_host or of the cluster's nodes rewrites nothing.

@@ -1,4 +1,5 @@
-/* Decides which Consul agent a request addresses, and on which Consul node an instance is.
+/* Emulates Consul's agents and nodes: decides which agent an HTTP request addresses, and on which node an instance
+ * appears.
  *
  * Consul's clients assume one agent per host. With [http] agent_per_host, each calling host is therefore an agent, and
  * otherwise each server is. A host goes by the name of the server that runs on it, or else by its IP address.

@@ -1,5 +1,6 @@
-/* Request parameters that several Consul routes share. A request for data that this server does not have (another
- * datacenter, namespace, partition or peer) fails, because local instances would be the wrong response. */
+/* Applies the query parameters that several Consul-compatible endpoints share, such as the datacenter, tags and node
+ * metadata. A request for data that this server does not have (another datacenter, namespace, partition or peer) fails,
+ * because local instances would be the wrong response. */
 #include "api/http/consul/consul.h"
 
 #include <stdio.h>

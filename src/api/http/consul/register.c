@@ -1,5 +1,5 @@
-/* Handlers for agent/service/register, agent/check/register and agent/check/deregister, and the event sequence that
- * they share with the catalog (external.c).
+/* Handles Consul's agent/service/register, agent/check/register and agent/check/deregister endpoints. The catalog
+ * (external.c) shares their event sequence.
  *
  * The JSON is merged with the registered instance and submitted as EVENT_REGISTER. If another request changes the
  * instance in between, the merge is repeated. A second event may deregister the previous holder of the ServiceID,

@@ -1,4 +1,5 @@
-/* Consul's agent and cluster status endpoints. Each server reports itself as the leader. */
+/* Handles Consul's status/leader, status/peers, agent/members and agent/self endpoints. Each server reports itself as
+ * the leader. */
 #include "api/http/consul/consul.h"
 #include "api/http/consul/handlers.h"
 

@@ -1,5 +1,6 @@
-/* The parts of Consul's API beyond service discovery. The key-value store appears empty, because proxies and
- * frameworks watch optional keys. Everything else fails with a message that names the feature. */
+/* Responds to requests for the parts of Consul's API that rollcall does not implement. The key-value store appears
+ * empty, because proxies and frameworks watch optional keys. Everything else fails with a message that names the
+ * feature. */
 #include "api/http/consul/consul.h"
 
 #include "base/array.h"

@@ -1,5 +1,5 @@
-/* The HTTP server's I/O. libmicrohttpd parses requests and sends responses; the handlers (api/http/http.h) produce
- * them.
+/* Connects the HTTP API to the network: accepts connections, passes their requests to the handlers, and sends the
+ * responses. libmicrohttpd parses and sends; the handlers (api/http/http.h) produce the responses.
  *
  *     readable ──► request ──► http_call_run ──► core_event        reply handler, httpd_change
  *                                   │                                       │

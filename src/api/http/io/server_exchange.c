@@ -1,4 +1,4 @@
-/* An exchange receives one HTTP request, runs its handler and sends the response.
+/* Receives one HTTP request, runs its handler and sends the response, which together are called an exchange.
  *
  * libmicrohttpd (MHD) calls exchange_request for the headers, for each chunk of the body, and then without data until a
  * response is queued. If the handler has to wait, the connection is suspended. An event result, a change or a timeout

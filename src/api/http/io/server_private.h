@@ -1,4 +1,4 @@
-/* Internals that the files of the HTTP server (server*.c) share. */
+/* Declares the connection and request state, and the functions, that the HTTP server's I/O files (server*.c) share. */
 #ifndef API_HTTP_IO_SERVER_PRIVATE_H
 #define API_HTTP_IO_SERVER_PRIVATE_H
 

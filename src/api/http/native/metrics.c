@@ -1,4 +1,5 @@
-/* GET /metrics. This file adds the series that depend on the client's rights: those of services and of alerts.
+/* Handles GET /metrics, which reports the server's metrics to Prometheus. This file adds the series that depend on the
+ * client's rights: those of services and of alerts.
  *
  * Clients can create any number of both, so each kind has at most LABELLED_MAX items, the most urgent first. */
 #include "api/http/native/native.h"

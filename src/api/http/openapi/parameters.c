@@ -1,4 +1,4 @@
-/* Describes the path and query parameters that the routes name. */
+/* Writes the path and query parameters of each HTTP route into the OpenAPI document. */
 
 #include "api/http/http.h"
 #include "api/http/openapi/schema.h"

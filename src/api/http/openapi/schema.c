@@ -1,5 +1,6 @@
-/* Translates types to OpenAPI 3.0 schemas. The members of a request come from the tables that decode it
- * (control/servicefile/field.h), and their limits from the tables of attributes and check options. */
+/* Writes the JSON types of the HTTP API's requests and responses as OpenAPI 3.0 schemas. The members of a request come
+ * from the tables that decode it (control/servicefile/field.h), and their limits from the tables of attributes and
+ * check options. */
 #include "api/http/openapi/schema.h"
 
 #include <ctype.h>

@@ -1,4 +1,4 @@
-/* Metrics of the protocol server. */
+/* Defines and collects the metrics of the server for the rollcall protocol (RESP). */
 #include "api/resp/io/server.h"
 
 #define AT(member) METRIC_MEMBER(struct protocol_counts, member)

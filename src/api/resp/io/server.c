@@ -1,4 +1,5 @@
-/* Accepts protocol connections, routes replies to them, and flushes them after each event loop iteration.
+/* Accepts client connections for the rollcall protocol (RESP), routes replies to them, and flushes them after each
+ * event loop iteration.
  *
  * Each connection occupies a slot. The request ID passed to the core encodes the slot, its generation and a sequence
  * number, so a reply finds its connection in O(1), and a reply for a closed connection is dropped:

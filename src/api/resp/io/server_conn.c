@@ -1,4 +1,4 @@
-/* One connection of the rollcall protocol.
+/* Manages the socket and state of one client connection to the server for the rollcall protocol (RESP).
  *
  * It passes what it reads to server_request.c, and sends the replies together at the end of the event loop iteration.
  * An idle connection holds almost no buffer memory.

@@ -1,4 +1,5 @@
-/* Sends a connection's output: replies, the rest of a long LIST, and watch frames.
+/* Sends the output of one rollcall protocol connection to its client: replies, the rest of a long list, and watch
+ * frames.
  *
  * The replies of one event loop iteration normally take a single send. Lists and frames are generated in slices,
  * so that a client reading millions of entries does not delay the others.

@@ -1,5 +1,6 @@
-/* Internal interface between server.c (listeners, slots, scheduling), server_conn.c (a connection's socket and
- * state), server_request.c (running requests) and server_output.c (sending). */
+/* Declares the structs and functions that the files of the server for the rollcall protocol (RESP) share. These are
+ * server.c (listeners, slots, scheduling), server_conn.c (a connection's socket and state), server_request.c (running
+ * requests) and server_output.c (sending). */
 #ifndef API_RESP_IO_SERVER_PRIVATE_H
 #define API_RESP_IO_SERVER_PRIVATE_H
 

@@ -1,4 +1,4 @@
-/* Runs the requests of one connection.
+/* Parses and executes the commands that a client has sent on one rollcall protocol connection.
  *
  * Complete requests run directly from the read buffer, without copying. A write becomes a core event and reserves its
  * place among the replies. Any other command replies at once. A request that must wait stays in the buffer, and is

@@ -1,4 +1,4 @@
-/* Formats registry changes as log lines, for example:
+/* Formats registry changes, such as registrations and changes of health, as log lines.
  *
  *     event=registered service=web id=a-1 address=10.0.0.5 port=80 state=passing
  *     event=state service=web id=a-1 old=passing new=critical reason="http://:80/: connection refused" */

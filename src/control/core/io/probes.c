@@ -1,4 +1,5 @@
-/* Connects the core to the prober, keeps the prober's guard current, and logs probes that are delayed. */
+/* Starts the health probes that are due, keeps their list of forbidden target addresses current, and logs probes that
+ * are delayed. */
 #include "control/core/io/probes.h"
 
 #include <string.h>

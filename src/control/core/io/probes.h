@@ -1,4 +1,4 @@
-/* Runs the health probes that the core schedules, and returns their results to it. */
+/* Defines the server module that runs the scheduled health probes and returns their results to the core. */
 #ifndef CONTROL_CORE_IO_PROBES_H
 #define CONTROL_CORE_IO_PROBES_H
 

@@ -1,6 +1,6 @@
-/* Watches the TCP handshake of a probe. A probe with a connect timeout fails if it has not connected by then. An
- * adaptive probe that connects late, usually because a SYN was lost, gets its whole timeout again. A library's connect
- * timeout would include the lookup and the TLS handshake, which a busy target may need more time for. */
+/* Enforces the connect timeout of a health probe by watching its TCP handshake. An adaptive probe that connects late,
+ * usually because a SYN was lost, gets its whole timeout again. A library's connect timeout would include the lookup
+ * and the TLS handshake, which a busy target may need more time for. */
 #ifndef CONTROL_HEALTH_IO_CONNECT_WATCH_H
 #define CONTROL_HEALTH_IO_CONNECT_WATCH_H
 

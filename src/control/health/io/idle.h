@@ -1,4 +1,4 @@
-/* The connections that probes keep open. It limits their number, and reports when a target closes one, which is the
+/* Limits the connections that stay open between health probes, and reports when a target closes one. That is the
  * earliest sign that its process has died. */
 #ifndef CONTROL_HEALTH_IO_IDLE_H
 #define CONTROL_HEALTH_IO_IDLE_H

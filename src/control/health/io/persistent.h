@@ -1,4 +1,5 @@
-/* Decides which HTTP connection stays open between probes, so that its end shows when the target dies.
+/* Decides which HTTP connection stays open between health probes, so that its closing reveals at once that the target
+ * has died.
  *
  * An idle connection occupies a worker of a blocking server. One is therefore kept for each endpoint at most, and only
  * if the target has responded on it while the previous one was still open, which proves that a worker is left over. The

@@ -1,6 +1,7 @@
-/* The check that a lease client or a standalone server gives to an instance of its own host that has none. The port
- * passes while the kernel lists a listener for it, and nothing is sent to that. Once it has had a listener and has lost
- * it, a refused connection fails it like an adaptive TCP check. See "The port check" in docs/design/lease-client.md. */
+/* Checks that a local instance without a health check of its own still listens on its port. A lease client or a
+ * standalone server runs this check for the instances of its own host. The port passes while the kernel lists a
+ * listener for it, and nothing is sent to that. Once it has had a listener and has lost it, a refused connection fails
+ * it like an adaptive TCP check. See "The port check" in docs/design/lease-client.md. */
 #ifndef CONTROL_HEALTH_IO_PORT_CHECK_H
 #define CONTROL_HEALTH_IO_PORT_CHECK_H
 

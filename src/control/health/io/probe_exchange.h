@@ -1,5 +1,5 @@
-/* Probes that send the check's `body` and look for its `match` in the response: UDP probes, and TCP and TLS probes with
- * one of these options.
+/* Runs the health probes that send a check's `body` and look for its `match` in the response. These are UDP probes, and
+ * TCP and TLS probes with one of these options.
  *
  * A UDP probe sends one datagram, by default an empty one, and fails on an ICMP error. Without `match` a timeout
  * passes, as in Consul, because many UDP services never respond. A TCP or TLS probe without `match` passes once it has

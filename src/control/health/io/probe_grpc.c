@@ -1,4 +1,4 @@
-/* Client for grpc.health.v1.
+/* Runs gRPC health probes, as a client of the protocol grpc.health.v1.
  *
  * Each probe makes one call. An adaptive check then keeps the connection, whose end shows that the server has died.
  * Other checks always reconnect, because a server that accepts no new connections is unhealthy.

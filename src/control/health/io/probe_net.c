@@ -1,4 +1,4 @@
-/* HTTP, HTTPS, TCP and TLS probes.
+/* Runs HTTP, HTTPS, TCP and TLS health probes through libcurl.
  *
  * platform/net/curl_loop.h provides name resolution, TLS and connection reuse. A TLS probe, or a TCP probe of a host
  * name, is a CONNECT_ONLY transfer, so all types share one code path and one pool of handles.

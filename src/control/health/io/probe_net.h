@@ -1,4 +1,4 @@
-/* HTTP, HTTPS, TCP and TLS probes. They use libcurl, which also resolves host names without blocking. */
+/* Runs HTTP, HTTPS, TCP and TLS health probes through libcurl, which also resolves host names without blocking. */
 #ifndef CONTROL_HEALTH_IO_PROBE_NET_H
 #define CONTROL_HEALTH_IO_PROBE_NET_H
 

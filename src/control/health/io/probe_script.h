@@ -1,4 +1,4 @@
-/* Script checks. Each probe runs a program: exit status 0 is passing, 1 is warning, and any other is critical. */
+/* Runs a program as a health check: exit status 0 is passing, 1 is warning, and any other is critical. */
 #ifndef CONTROL_HEALTH_IO_PROBE_SCRIPT_H
 #define CONTROL_HEALTH_IO_PROBE_SCRIPT_H
 

@@ -1,5 +1,6 @@
-/* TCP probes of an IP address. They reset the connection before its handshake is complete, so the target's program does
- * not see it. Targets with a host name go to probe_net.h instead, which caches lookups. */
+/* Runs the health probes that test whether a TCP port at an IP address accepts connections. They reset the connection
+ * before its handshake is complete, so the target's program does not see it. Targets with a host name go to probe_net.h
+ * instead, which caches lookups. */
 #ifndef CONTROL_HEALTH_IO_PROBE_TCP_H
 #define CONTROL_HEALTH_IO_PROBE_TCP_H
 

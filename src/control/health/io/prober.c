@@ -1,4 +1,4 @@
-/* Dispatches each probe to the implementation for its check type.
+/* Dispatches each health probe to the implementation for its check type, such as HTTP, TCP, gRPC or script.
  *
  * A check that names an unconfigured script or an invalid URL is critical. Results must be delivered asynchronously, so
  * this result is queued and reported from a zero-delay timer. */

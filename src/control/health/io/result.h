@@ -1,5 +1,5 @@
-/* Builds the results of probes. The kind of a failure follows from what happened, never from its description. Each
- * result borrows its `summary`. */
+/* Builds the result of a health probe from its outcome, such as success, a timeout or a socket error. The kind of a
+ * failure follows from what happened, never from its description. Each result borrows its `summary`. */
 #ifndef CONTROL_HEALTH_IO_RESULT_H
 #define CONTROL_HEALTH_IO_RESULT_H
 

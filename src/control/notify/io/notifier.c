@@ -1,4 +1,4 @@
-/* Formats a message for the notifier's transport and starts the delivery.
+/* Formats an alert notification for its destination (mail, webhook, program or syslog) and starts the delivery.
  *
  * The result is reported from a zero-delay timer, because a transfer must not be freed within its own callback. A
  * failure includes its cause and, if known, a suggested fix.

@@ -1,4 +1,4 @@
-/* Delivers messages for one [notify NAME] section, by mail, webhook, program or syslog.
+/* Delivers alert notifications to the destination of one [notify NAME] section, by mail, webhook, program or syslog.
  *
  *     notifier_send ─┬► transfer_start ─► curl_loop ─┐   SMTP, webhook
  *                    ├► program ─────────────────────┼► done, called from the event loop

@@ -1,4 +1,5 @@
-/* Internal interface between notifier.c, which selects the transport, and transfer.c, which sends over the network. */
+/* Declares the private state of a notifier and of its deliveries of alert notifications. notifier.c selects the
+ * transport, and transfer.c sends over the network. */
 #ifndef CONTROL_NOTIFY_IO_PRIVATE_H
 #define CONTROL_NOTIFY_IO_PRIVATE_H
 

@@ -1,6 +1,6 @@
-/* Gives the port check (control/health/io/port_check.h) to the instances of service files on the server's host.
- * It stands between the files and the registry, where it adds the check to their definitions, and reports the results
- * as an agent would. A thread probes the ports, because that can block.
+/* Checks that the instances that service files define on the server's own host still listen on their ports. It stands
+ * between the files and the registry, where it adds the port check (control/health/io/port_check.h) to their
+ * definitions, and reports the results as an agent would. A thread probes the ports, because that can block.
  *
  *     static_set_step ──► own_ports_add, own_ports_remove ──► own_ports.registry_sink
  *

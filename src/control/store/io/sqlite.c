@@ -1,4 +1,5 @@
-/* The SQLite store. A dedicated thread commits the control thread's writes in groups.
+/* Stores the registry of a standalone server in an SQLite file. A dedicated thread commits the control thread's writes
+ * in groups.
  *
  *     control thread                                      store thread
  *     submit ─► `staged` (no lock, no wakeup)

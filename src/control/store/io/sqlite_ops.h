@@ -1,5 +1,5 @@
-/* Converts store operations to rows of the SQLite file. The functions need an open transaction, and return an SQLite
- * result code. */
+/* Applies the registry's writes, such as registrations and removals, to the rows of the store's SQLite file. The
+ * functions need an open transaction, and return an SQLite result code. */
 #ifndef CONTROL_STORE_IO_SQLITE_OPS_H
 #define CONTROL_STORE_IO_SQLITE_OPS_H
 

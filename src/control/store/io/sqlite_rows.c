@@ -1,4 +1,5 @@
-/* Converts table rows to store records, in the order in which the instances were registered.
+/* Reads and validates the rows of the store's SQLite file to restore the registry. Instances are loaded in the order in
+ * which they were registered.
  *
  * A checksum is no defence against a deliberate change, so every value is validated like network input. An invalid row
  * fails the load with an error that names it, so that an acknowledged registration is never silently dropped. */

@@ -1,4 +1,4 @@
-/* The schema, its validation and error messages for the store's SQLite file. */
+/* Creates and checks the schema of the store's SQLite file, and turns SQLite's errors into messages. */
 #ifndef CONTROL_STORE_IO_SQLITE_SCHEMA_H
 #define CONTROL_STORE_IO_SQLITE_SCHEMA_H
 

@@ -1,5 +1,5 @@
-/* Follows Consul's catalog with one blocking query, and applies each listing to a source (control/sync/consul.h).
- * Failed requests are retried every second. */
+/* Follows Consul's catalog with one blocking query, and passes each listing to the importer of instances
+ * (control/sync/consul.h). Failed requests are retried every second. */
 #ifndef CONTROL_SYNC_IO_CONSUL_WATCH_H
 #define CONTROL_SYNC_IO_CONSUL_WATCH_H
 

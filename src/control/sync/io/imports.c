@@ -1,5 +1,6 @@
-/* Runs the importer and logs its errors. On a standalone server, a new key becomes a static instance that is served by
- * the end of the same event loop iteration. It is not written to the store, because etcd already persists it. */
+/* Runs the import of instances from other programs' etcd keys in the server, and logs its errors. On a standalone
+ * server, a new key becomes a static instance that is served by the end of the same event loop iteration. It is not
+ * written to the store, because etcd already persists it. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "control/sync/io/imports.h"

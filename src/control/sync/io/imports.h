@@ -1,5 +1,6 @@
-/* Connects control/sync/import.h to the registry. A standalone server adds imported instances as static instances,
- * like those from service files. In a cluster, the leader registers them. */
+/* Adds the instances that are imported from other programs' etcd keys (control/sync/import.h) to the registry. A
+ * standalone server adds imported instances as static instances, like those from service files. In a cluster, the
+ * leader registers them. */
 #ifndef CONTROL_SYNC_IO_IMPORTS_H
 #define CONTROL_SYNC_IO_IMPORTS_H
 

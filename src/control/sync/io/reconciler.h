@@ -1,5 +1,5 @@
-/* Stores imported instances as registrations, which one cluster node or a standalone server keeps in line with the
- * keys. Each instance has a marker in its metadata.
+/* Registers and deregisters the instances imported from etcd or Consul, so that the registry matches their source. One
+ * cluster node or a standalone server does this. Each instance has a marker in its metadata.
  *
  * A changed key queues its instance. At the end of the event loop iteration, the reconciler compares the key with the
  * registry and issues REGISTER or DEREGISTER if they differ. That also handles a leader change, a rejected request and

@@ -1,4 +1,4 @@
-/* The rules that a cluster adds to the handling of requests. */
+/* Handles a client's request at a cluster node, for example by proxying a renewal to the node that owns the lease. */
 #ifndef MODEL_REGISTRY_CLUSTER_PROXY_H
 #define MODEL_REGISTRY_CLUSTER_PROXY_H
 

@@ -1,4 +1,4 @@
-/* The events that only the registry of a cluster node receives. */
+/* Handles the registry's events that occur only in a cluster, such as updates from etcd. */
 #ifndef MODEL_REGISTRY_CLUSTER_REPLICA_H
 #define MODEL_REGISTRY_CLUSTER_REPLICA_H
 

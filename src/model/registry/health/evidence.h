@@ -1,4 +1,5 @@
-/* Collects an instance's evidence for grade_instance. instance.h declares instance_evidence. */
+/* Collects the evidence from which an instance's health is graded: check results and observations of its client.
+ * instance.h declares instance_evidence. */
 #ifndef MODEL_REGISTRY_HEALTH_EVIDENCE_H
 #define MODEL_REGISTRY_HEALTH_EVIDENCE_H
 

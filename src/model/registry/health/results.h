@@ -1,4 +1,5 @@
-/* Probe results, reports and TTL check expiry. These update only the checks; entry_reconcile updates the instance. */
+/* Applies probe results, REPORT commands and the expiry of TTL checks to an instance's health checks. The instance
+ * itself is updated by entry_reconcile. */
 #ifndef MODEL_REGISTRY_HEALTH_RESULTS_H
 #define MODEL_REGISTRY_HEALTH_RESULTS_H
 

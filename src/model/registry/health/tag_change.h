@@ -1,4 +1,5 @@
-/* Applies a committed change of check tags, and makes the other holders of a gained tag confirm it. */
+/* Applies a change of the tags that an instance gets from passing health checks, and makes other holders of a gained
+ * tag confirm it. */
 #ifndef MODEL_REGISTRY_HEALTH_TAG_CHANGE_H
 #define MODEL_REGISTRY_HEALTH_TAG_CHANGE_H
 

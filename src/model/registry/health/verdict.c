@@ -1,5 +1,6 @@
-/* Data flows one way: from the results of checks to evidence, and from there to a verdict, which is stored together
- * with that evidence. verdict_complete goes back, for a record without evidence. */
+/* Derives an instance's health state (its verdict) from the evidence of its checks, and decides when to store it. Data
+ * flows one way: from the results of checks to evidence, and from there to a verdict, which is stored together with
+ * that evidence. verdict_complete goes back, for a record without evidence. */
 #include "model/registry/health/verdict.h"
 
 #include "model/registry/cluster/host.h"

@@ -1,4 +1,4 @@
-/* Builds the verdict of an instance, and decides when the store needs it. */
+/* Derives an instance's health state (its verdict) from the evidence of its checks, and decides when to store it. */
 #ifndef MODEL_REGISTRY_HEALTH_VERDICT_H
 #define MODEL_REGISTRY_HEALTH_VERDICT_H
 

@@ -1,4 +1,4 @@
-/* The time that clients get to renew after a pause or a backlog of this server. */
+/* Computes the extra time that clients get to renew their leases after this server was paused or overloaded. */
 #ifndef MODEL_REGISTRY_LEASE_GRACE_H
 #define MODEL_REGISTRY_LEASE_GRACE_H
 

@@ -1,4 +1,4 @@
-/* Lease deadlines.
+/* Computes when an instance's lease expires, and extends it on renewal or after a pause of the server.
  *
  * A renewal normally only moves the deadline, without touching the store, the timing wheel or the allocator. A lease
  * can still be renewed after its deadline if the expiry has not been processed yet. */

@@ -1,4 +1,4 @@
-/* The deadlines of leases. */
+/* Computes when an instance's lease expires, and extends it on renewal or after a pause of the server. */
 #ifndef MODEL_REGISTRY_LEASE_LEASE_H
 #define MODEL_REGISTRY_LEASE_LEASE_H
 

@@ -1,4 +1,5 @@
-/* RENEW_TIMEOUT: a client whose renewal is overdue counts as silent, which is evidence for the instance's grade.
+/* Detects that a client has not renewed a lease within RENEW_TIMEOUT. The client then counts as silent, which is
+ * evidence for the instance's grade.
  *
  * The client opts in, because only it knows how often it renews. Time in which the client could not have renewed does
  * not count: the timeout restarts after a restart, pause or backlog of the server, and waits for the next renewal

@@ -1,4 +1,5 @@
-/* The extra time that leases get in a cluster. */
+/* Computes the margin by which a lease outlasts its deadline in a cluster, to allow for delays and clock drift between
+ * nodes. */
 #ifndef MODEL_REGISTRY_LEASE_SLACK_H
 #define MODEL_REGISTRY_LEASE_SLACK_H
 

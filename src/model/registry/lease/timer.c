@@ -1,4 +1,4 @@
-/* Sets the single timer of a registry entry, which fires at its earliest deadline.
+/* Sets the single timer of a registered instance, which fires at its earliest deadline, such as the end of its lease.
  *
  * Renewals do not move the timer. When it fires, it usually finds that the deadline has moved and is simply rearmed. */
 #include "model/registry/lease/timer.h"

@@ -1,4 +1,4 @@
-/* Converts between requests, struct override and stored settings.
+/* Parses an operator's override, such as a weight or the drain of a host, and converts it to and from its stored text.
  *
  * A stored value has one line per field that is set, so that operators can read it with sqlite3 or etcdctl:
  *

@@ -1,5 +1,5 @@
-/* Implements the callbacks that run when an operator's override is written. They merge it with the stored one, mark its
- * target for an update, and compute how long a host's drain takes. */
+/* Implements the callbacks that run when an operator's override, such as a weight or the drain of a host, is written.
+ * They merge it with the stored one, mark its target for an update, and compute how long a host's drain takes. */
 #include "model/registry/override/apply.h"
 
 #include <string.h>

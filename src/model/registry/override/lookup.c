@@ -1,4 +1,5 @@
-/* Finds the overrides that concern an instance or a service, and the values in effect. It changes nothing. */
+/* Finds the operators' overrides that concern an instance or a service, and the weight, priority, drain or answer mode
+ * in effect. It changes nothing. */
 #include "model/registry/override/apply.h"
 
 #include <string.h>

@@ -1,5 +1,5 @@
-/* An override is an operator's decision that outlives registrations. It is stored as a setting of the kind
- * SETTING_OVERRIDE:
+/* Defines overrides, with which an operator drains a host or sets a weight, priority or answer mode that outlives
+ * registrations. An override is stored as a setting of the kind SETTING_OVERRIDE:
  *
  *     target       key                  values
  *     an instance  instance/SERVICE/ID  weight, priority

@@ -1,4 +1,5 @@
-/* An account holds the usage of one token name. An instance is charged to its author, and a write to its actor. */
+/* Defines the accounts that count how much each access token stores and writes, for its quotas. An instance is charged
+ * to its author, and a write to its actor. */
 #ifndef MODEL_REGISTRY_QUOTA_ACCOUNT_H
 #define MODEL_REGISTRY_QUOTA_ACCOUNT_H
 

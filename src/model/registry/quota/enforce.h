@@ -1,4 +1,5 @@
-/* Applies the quotas to the path of a write. A request without an actor, or whose token has no quota, is not limited.
+/* Admits or refuses a write to the registry according to the storage and rate quotas of the client's access token. A
+ * request without an actor, or whose token has no quota, is not limited.
  *
  *     quota_admit_* ──► quota_reserve ──► the store ──► quota_commit, on success ──► quota_unreserve
  *

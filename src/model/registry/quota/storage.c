@@ -1,5 +1,6 @@
-/* Estimates what an instance costs. The constants were measured as resident memory of the whole server, and rounded up.
- * The estimate depends only on what is stored, so it is the same after a restart and at every node.
+/* Estimates the memory that an instance takes, and charges it to the storage quota of the access token that registered
+ * it. The constants were measured as resident memory of the whole server, and rounded up. The estimate depends only on
+ * what is stored, so it is the same after a restart and at every node.
  *
  * The DNS name of a service, tag or named port costs much more than its text, but only once. A token is therefore
  * charged for a name as long as any of its instances has it. */

@@ -1,6 +1,6 @@
-/* The shared settings (platform/config/shared.h) as a setting of the kind SETTING_CONFIG. There is only one, so a
- * change of several options is atomic. The registry reads only its first line, which is a comment to the configuration
- * loader:
+/* Stores the configuration that all nodes share as a versioned setting in the registry. Its kind is SETTING_CONFIG, and
+ * platform/config/shared.h describes its text. There is only one such setting, so a change of several options is
+ * atomic. The registry reads only its first line, which is a comment to the configuration loader:
  *
  *     # version 7 at 1766782272000000
  *

@@ -1,4 +1,5 @@
-/* The registry's settings, by kind and key and in order of creation. */
+/* Holds the settings that operators store in the registry, such as overrides and access tokens, by kind and key and in
+ * order of creation. */
 #ifndef MODEL_REGISTRY_SETTING_TABLE_H
 #define MODEL_REGISTRY_SETTING_TABLE_H
 

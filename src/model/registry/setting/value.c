@@ -1,4 +1,5 @@
-/* Passes a setting to the decoder of its kind. */
+/* Validates and decodes a stored setting according to its kind: an operator's override, the shared configuration or an
+ * access token. */
 #include "model/registry/setting/value.h"
 
 #include <string.h>

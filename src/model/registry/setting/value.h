@@ -1,4 +1,5 @@
-/* The decoded value of a setting of any kind. */
+/* Validates and decodes a stored setting according to its kind: an operator's override, the shared configuration or an
+ * access token. */
 #ifndef MODEL_REGISTRY_SETTING_VALUE_H
 #define MODEL_REGISTRY_SETTING_VALUE_H
 

@@ -1,4 +1,5 @@
-/* Writes of settings: those that clients request here, and those that arrive from the store. */
+/* Writes operators' settings, such as overrides and access tokens, to the store, and applies those that arrive from the
+ * store. */
 #ifndef MODEL_REGISTRY_SETTING_WRITE_H
 #define MODEL_REGISTRY_SETTING_WRITE_H
 

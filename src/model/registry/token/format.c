@@ -1,4 +1,4 @@
-/* The names and the stored values of tokens. */
+/* Validates the names of access tokens, and encodes and decodes the text in which the registry stores a token. */
 #include "model/registry/token/token.h"
 
 #include <inttypes.h>

@@ -1,4 +1,4 @@
-/* Finds stored tokens among the settings. */
+/* Finds and enumerates the access tokens that are stored in the registry. */
 #include "model/registry/token/token.h"
 
 #include "model/registry/private.h"

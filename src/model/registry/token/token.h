@@ -1,4 +1,5 @@
-/* A stored token is a setting of the kind SETTING_TOKEN. Its key is the token's name, and its value is one of:
+/* Defines how the registry stores an access token. A token is a setting of the kind SETTING_TOKEN. Its key is the
+ * token's name, and its value is one of:
  *
  *     TIME HASH[,ENDED]... valid RIGHTS...[ #by AUTHOR]
  *     TIME HASH[,ENDED]... revoked

@@ -1,4 +1,5 @@
-/* Gives an entry a spec, an owner and check state, or takes them away. Unchanged checks keep their state. */
+/* Installs or removes an instance's registered data (its spec), owning node and health check state in the registry.
+ * Unchanged checks keep their state. */
 #include "model/registry/write/install.h"
 
 #include <string.h>

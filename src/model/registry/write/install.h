@@ -1,4 +1,4 @@
-/* Changes to an entry's spec, checks and owner. */
+/* Installs or removes an instance's registered data (its spec), owning node and health check state in the registry. */
 #ifndef MODEL_REGISTRY_WRITE_INSTALL_H
 #define MODEL_REGISTRY_WRITE_INSTALL_H
 

@@ -1,4 +1,5 @@
-/* Queues the operations of an entry, and starts the changes that are due.
+/* Queues the store writes of each instance, and starts those that the registry itself finds due, such as a state change
+ * or an expiry.
  *
  * op_submit queues the operation if the instance already has a pending write, and otherwise starts it. When EVENT_STORE
  * reports the result, op_complete applies it and reconciles the entry: it starts queued requests, then any state change

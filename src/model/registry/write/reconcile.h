@@ -1,4 +1,5 @@
-/* The queue of an entry's operations, and the changes that the registry starts itself. */
+/* Queues the store writes of each instance, and starts those that the registry itself finds due, such as a state change
+ * or an expiry. */
 #ifndef MODEL_REGISTRY_WRITE_RECONCILE_H
 #define MODEL_REGISTRY_WRITE_RECONCILE_H
 

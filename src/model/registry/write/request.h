@@ -1,4 +1,4 @@
-/* The handlers of clients' requests. */
+/* Declares the registry's handlers for the requests REGISTER, RENEW, DEREGISTER, DRAIN and REPORT. */
 #ifndef MODEL_REGISTRY_WRITE_REQUEST_H
 #define MODEL_REGISTRY_WRITE_REQUEST_H
 

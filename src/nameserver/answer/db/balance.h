@@ -1,6 +1,7 @@
-/* The rule of `answer = balanced`: which addresses may follow the first one in an A or AAAA response without changing
- * the shares, whether the client takes the first address, sorts them (RFC 6724 section 6) or receives them shuffled.
- * docs/design/answer.md derives the rule. These functions do not allocate and know nothing about DNS messages. */
+/* Selects the addresses of an A or AAAA response so that the load stays balanced (`answer = balanced`). An address may
+ * follow the first one only if that does not change the shares, whether the client takes the first address, sorts them
+ * (RFC 6724 section 6) or receives them shuffled. docs/design/answer.md derives the rule. These functions do not
+ * allocate and know nothing about DNS messages. */
 #ifndef NAMESERVER_ANSWER_DB_BALANCE_H
 #define NAMESERVER_ANSWER_DB_BALANCE_H
 

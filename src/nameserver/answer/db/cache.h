@@ -1,5 +1,6 @@
-/* A worker's private cache of response templates and rotation positions. Everything in it can be rebuilt from the
- * published data, so no other thread reads or invalidates it: the worker compares a template's stamp on each use.
+/* Defines each worker thread's private cache of prebuilt DNS records (response templates) and round-robin positions.
+ * Everything in it can be rebuilt from the published data, so no other thread reads or invalidates it: the worker
+ * compares a template's stamp on each use.
  *
  *     key ──► bucket of four entries {tag, rotation position} ──► cached_template
  *

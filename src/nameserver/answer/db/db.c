@@ -1,4 +1,5 @@
-/* Creates and frees the answer database and its cache-line-aligned readers, one per worker. */
+/* Creates and frees the database from which DNS queries are answered, and its cache-line-aligned state for each worker
+ * thread. */
 #include "nameserver/answer/db/snapshot.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* The answer database, which the control thread builds and the workers read.
+/* Defines the in-memory database from which the worker threads answer DNS queries.
  *
  * The control thread (nameserver/publish/publish.h) publishes the records of static names and the members of registered
  * names. Replaced data is freed after an RCU grace period (base/rcu.h). A worker (nameserver/answer/answer.h) finds a

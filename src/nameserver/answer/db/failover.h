@@ -1,5 +1,5 @@
-/* The remote clusters to query when a name has no local instance to serve. The list is read by
- * forward_submit. See docs/decisions/0021-remote-clusters-as-subdomains.md. */
+/* Lists the remote clusters to which a DNS query fails over when its name has no local instance to serve. The list is
+ * read by forward_submit. See docs/decisions/0021-remote-clusters-as-subdomains.md. */
 #ifndef NAMESERVER_ANSWER_DB_FAILOVER_H
 #define NAMESERVER_ANSWER_DB_FAILOVER_H
 

@@ -1,5 +1,5 @@
-/* Finds the members behind instance names in the member index. Any thread may call these functions. The instances of
- * hidden services are omitted. */
+/* Finds the instance that a DNS name of the form ID.SERVICE refers to. Any thread may call these functions. The
+ * instances of hidden services are omitted. */
 #ifndef NAMESERVER_ANSWER_DB_LOOKUP_H
 #define NAMESERVER_ANSWER_DB_LOOKUP_H
 

@@ -1,5 +1,6 @@
-/* Finds members by the hash of a key: "ID.SERVICE" for instance names, or an IP address for publish_find_at_address.
- * Instance names are too numerous for the name table; here each key takes 11 to 13 bytes in a large index.
+/* Defines the hash index that finds an instance by its DNS name, ID.SERVICE, or by its IP address
+ * (publish_find_at_address). Instance names are too numerous for the name table; here each key takes 11 to 13 bytes in
+ * a large index.
  *
  *     hash ─► shard (13 bits) ─► words: [ other 19 hash bits | pointer 45 ] [..] [..]   linear probing
  *                                                               └─► a member

@@ -1,7 +1,7 @@
-/* A worker's rotation positions for recent clients. With only one counter per name, two clients that query in turn
- * would each receive every second instance. The table is direct-mapped. A client that is new, or whose entry was
- * overwritten, starts one large step after the previous new client. Adjacent starts would make clients that fill their
- * connection pools together use nearly the same instances. */
+/* Remembers the round-robin position of each recent DNS client, separately in each worker thread. With only one counter
+ * per name, two clients that query in turn would each receive every second instance. The table is direct-mapped. A
+ * client that is new, or whose entry was overwritten, starts one large step after the previous new client. Adjacent
+ * starts would make clients that fill their connection pools together use nearly the same instances. */
 #ifndef NAMESERVER_ANSWER_DB_ROTATION_H
 #define NAMESERVER_ANSWER_DB_ROTATION_H
 

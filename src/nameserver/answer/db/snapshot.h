@@ -1,5 +1,6 @@
-/* The data that workers read. A snapshot holds the domains, options and name table, and is replaced as a whole when a
- * reload changes any name. Internal header: publish/ writes these structures and answer/ reads them. */
+/* Defines the snapshot of DNS data from which the worker threads answer queries. It holds the domains, options and name
+ * table, and is replaced as a whole when a reload changes any name. Internal header: publish/ writes these structures
+ * and answer/ reads them. */
 #ifndef NAMESERVER_ANSWER_DB_SNAPSHOT_H
 #define NAMESERVER_ANSWER_DB_SNAPSHOT_H
 

@@ -1,5 +1,6 @@
-/* Builds a template in two passes. The first plans the groups and their schedules and computes the size; the second
- * fills a single allocation. A template of 5,000 records takes a few hundred kilobytes, so all work is linear. */
+/* Builds a response template, which holds the prebuilt DNS records of one name. The first of two passes plans the
+ * groups and their schedules and computes the size; the second fills a single allocation. A template of 5,000 records
+ * takes a few hundred kilobytes, so all work is linear. */
 #include "nameserver/answer/db/template.h"
 
 #include <stdlib.h>

@@ -1,5 +1,6 @@
-/* A response template holds records of one name, in wire format, in a single immutable allocation. The publisher builds
- * one with all RRsets for each static name. For a registered name, each worker builds its own for the queried type.
+/* Defines the response template, which holds prebuilt DNS records of one name, in wire format, in a single immutable
+ * allocation. The publisher builds one with all RRsets for each static name. For a registered name, each worker builds
+ * its own for the queried type.
  *
  *     template ──► RRsets by type
  *                   RRset ──► groups (SRV: one per priority, lowest first; all.NAME: active, standby; others: one)

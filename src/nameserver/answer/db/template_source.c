@@ -1,5 +1,6 @@
-/* Collects the input for a template. Records refer to one byte buffer by offset, so both can be reallocated. Each
- * thread reuses one source for all names, so it soon stops allocating. */
+/* Collects the DNS records of one name in a template source, from which its prebuilt response (template) is then made.
+ * Records refer to one byte buffer by offset, so both can be reallocated. Each thread reuses one source for all names,
+ * so it soon stops allocating. */
 #include "nameserver/answer/db/template.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* Integrates c-ares with libev.
+/* Resolves the host names of instances and upstream servers with the c-ares library, on a libev event loop.
  *
  * Before each poll, every due name starts a lookup of two queries, A and AAAA. c-ares reports which sockets to watch. A
  * c-ares channel has a fixed server list, so each forwarding route has its own channel.

@@ -1,4 +1,5 @@
-/* Logs when traffic spills over to other regions, and when an instance names an unknown region.
+/* Logs when DNS clients are sent to another region's instances (spillover), and when an instance names an unknown
+ * region.
  *
  * An instance may name an unknown region, because the [region] section may be added later or exist on another node. The
  * name is more likely a typo, however, and the instance is then served to clients in all regions. A warning is

@@ -1,4 +1,5 @@
-/* Moves responses from the workers' rings to the query log and to dnstap. Workers log only while either needs it. */
+/* Moves logged DNS responses from the worker threads' ring buffers to the query log and to dnstap. Workers log only
+ * while either needs it. */
 #ifndef NAMESERVER_QUERYLOG_IO_MODULE_H
 #define NAMESERVER_QUERYLOG_IO_MODULE_H
 

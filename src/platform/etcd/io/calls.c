@@ -1,5 +1,5 @@
-/* Implements the calls of platform/etcd/etcd.h. Each encodes a request and has an etcd_method, which defines its retry
- * policy and completion handler.
+/* Implements the etcd client's individual requests, such as range reads, transactions, leases and watches. Each has an
+ * etcd_method, which defines its retry policy and completion handler.
  *
  * Each watch uses its own gRPC stream. Three behaviours of etcd need handling:
  * - If the start revision is compacted, etcd reports this in a message but leaves the stream open forever.

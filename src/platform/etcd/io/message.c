@@ -1,4 +1,4 @@
-/* Converts plain structs to and from protobuf.
+/* Encodes the etcd client's requests as protobuf messages, and decodes etcd's responses.
  *
  * A request is built as a tree of protobuf-c structs in the arena and packed there. A response is unpacked into the
  * arena, and its arrays are converted to the structs of platform/etcd/etcd.h, which point to the unpacked bytes.

@@ -1,4 +1,5 @@
-/* Chooses the host's default address. Each step of the rule gives addresses a cost, and the lowest cost wins. */
+/* Chooses the host's default IP address, at which other hosts reach the programs on this one. Each step of the rule
+ * gives addresses a cost, and the lowest cost wins. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "platform/net/hostnet/choice.h"

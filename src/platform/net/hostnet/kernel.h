@@ -1,4 +1,5 @@
-/* Reads the host's network from the kernel. No function needs a privilege, waits for the network or sends a packet. */
+/* Reads the host's interfaces, addresses and routes from the kernel, and reports when they change. No function needs a
+ * privilege, waits for the network or sends a packet. */
 #ifndef PLATFORM_NET_HOSTNET_KERNEL_H
 #define PLATFORM_NET_HOSTNET_KERNEL_H
 
