@@ -4,7 +4,6 @@
  * `make documents` runs this program, which is not installed. A test checks that the committed files match its
  * output. */
 #include <stdio.h>
-#include <string.h>
 
 #include "api/http/io/server.h"
 #include "api/http/manual.h"

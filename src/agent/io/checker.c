@@ -5,8 +5,6 @@
 #include "agent/io/checker.h"
 
 #include <pwd.h>
-#include <stdlib.h>
-#include <string.h>
 #include <unistd.h>
 
 #include "agent/container/io/containers.h"

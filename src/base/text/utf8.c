@@ -2,8 +2,6 @@
  * byte excludes overlong encodings (lead bytes E0 and F0), surrogates (ED) and values above U+10FFFF (F4). */
 #include "base/text/utf8.h"
 
-#include <string.h>
-
 #include "base/array.h"
 
 static const struct utf8_row {

@@ -6,7 +6,6 @@
 
 #include <string.h>
 
-#include "base/text/utf8.h"
 #include "cli/json.h"
 
 /* Sends a request whose reply is a list or a map. On success, the caller frees `out`. */

@@ -15,7 +15,6 @@
 #include "base/io/file.h"
 #include "base/io/trust.h"
 #include "base/text/ascii.h"
-#include "base/text/utf8.h"
 #include "base/writer.h"
 #include "cli/backup/private_settings.h"
 #include "cli/backup/rotation.h"

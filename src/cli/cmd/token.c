@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include "base/duration.h"
-#include "base/text/cstr.h"
 #include "model/access/access.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"

@@ -8,7 +8,6 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "base/array.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "cli/cluster_status.h"

@@ -4,7 +4,6 @@
 
 #include "cluster/health/health.h"
 
-struct check_spec;
 struct confirmer;
 struct instance;
 

@@ -9,7 +9,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/minmax.h"
 #include "base/text/cstr.h"
 #include "base/text/host_port.h"
 

@@ -6,8 +6,6 @@
  * unreachable, so that the connections to the other nodes keep room for other tokens and for pings. */
 #include "cluster/store/private.h"
 
-#include <string.h>
-
 #include "base/xalloc.h"
 
 /* Completes a proxied request for the registry: with UPDATE_DONE and the owner's reply, or with UPDATE_FAILED if the

@@ -18,7 +18,6 @@
 #include <string.h>
 
 #include "base/text/cstr.h"
-#include "base/text/utf8.h"
 #include "base/xalloc.h"
 #include "model/access/access.h"
 

@@ -65,8 +65,7 @@ static struct export_key *create_key(struct export *x, struct fair_share *share,
 /* Sets the desired value of a key from the spec, the service's TTL (SkyDNS only), and the instance's weight and
  * priority including overrides. Keeps a reference to `spec`, and queues the key for writing if the value has
  * changed. */
-static void set_value(struct export *x, struct export_key *k, const struct service *service, const char *id,
-                      struct instance_spec *spec)
+static void set_value(struct export_key *k, const struct service *service, const char *id, struct instance_spec *spec)
 {
     uint32_t ttl_s = 0;
     if (k->source->form == IMPORT_SKYDNS)
@@ -126,7 +125,7 @@ static void update_key(struct export *x, const struct import_source *s, const st
         return;
 
     if (spec != NULL)
-        set_value(x, k, service, id, spec);
+        set_value(k, service, id, spec);
     else
         clear_value(x, k);
 }

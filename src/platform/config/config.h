@@ -92,7 +92,6 @@ struct config_script { /* a [script NAME] section; health checks can run only th
 };
 
 struct ini_file;
-struct ini_section;
 
 /* The values of a section: an array of its struct. The unnamed section comes first, then named ones in file order. */
 struct config_values {

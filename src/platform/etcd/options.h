@@ -5,6 +5,8 @@
 
 #include "platform/config/config.h"
 
+struct ini_section;
+
 enum config_import_form { IMPORT_SKYDNS, IMPORT_ENDPOINTS, IMPORT_PLAIN };
 
 struct config_import { /* One import or export element, such as "skydns:/skydns" or "plain:=web|api". */

@@ -14,7 +14,6 @@
 #include <strings.h>
 
 #include "api/http/io/server_private.h"
-#include "base/array.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/number.h"

@@ -15,7 +15,6 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "base/writer.h"
