@@ -57,6 +57,13 @@ int option_list(const struct option *row, const char *value, void *base, option_
     return 0;
 }
 
+int option_list_set(const struct option *row, const char *value, void *base, struct err *e)
+{
+    size_t unused;
+    size_t *count = row->count_offset != 0 ? option_list_count(row, base) : &unused;
+    return option_list(row, value, base, row->type->each, count, e);
+}
+
 size_t *option_list_count(const struct option *row, void *base)
 {
     return (size_t *)(void *)((char *)base + row->count_offset);
@@ -140,11 +147,6 @@ static int listen_each(const struct option *row, const char *element, size_t i, 
     return rc;
 }
 
-static int listen_set(const struct option *row, const char *value, void *base, struct err *e)
-{
-    return option_list(row, value, base, listen_each, option_list_count(row, base), e);
-}
-
 /* ── networks ── */
 
 /* Parses ADDRESS[/PREFIX] into a zeroed `out`. Without a prefix, the network is that one address. */
@@ -198,11 +200,6 @@ static int network_each(const struct option *row, const char *element, size_t i,
     return option_network(element, (struct config_network *)option_field(row, base) + i, e);
 }
 
-static int networks_set(const struct option *row, const char *value, void *base, struct err *e)
-{
-    return option_list(row, value, base, network_each, option_list_count(row, base), e);
-}
-
 /* ── regions ── */
 
 /* Validates element `i` of a list of regions, and stores its normalized name in the option's array. */
@@ -213,11 +210,6 @@ static int region_each(const struct option *row, const char *element, size_t i, 
     if (rc == 0)
         label_fold(element, names[i]);
     return rc;
-}
-
-static int regions_set(const struct option *row, const char *value, void *base, struct err *e)
-{
-    return option_list(row, value, base, region_each, option_list_count(row, base), e);
 }
 
 /* ── domains ── */
@@ -265,13 +257,6 @@ void option_texts_clear(const struct option *row, void *base)
         free(files[i]);
         files[i] = NULL;
     }
-}
-
-/* Parses a list of paths into owned strings. No count is stored, because they match another list by position. */
-static int files_set(const struct option *row, const char *value, void *base, struct err *e)
-{
-    size_t n;
-    return option_list(row, value, base, file_each, &n, e);
 }
 
 /* ── host names or addresses with an optional port ── */
@@ -329,13 +314,6 @@ static int address_each(const struct option *row, const char *element, size_t i,
     return 0;
 }
 
-/* Parses [dns] ns_address. The IPv4 and IPv6 arrays have their own counts, so the total is discarded. */
-static int addresses_set(const struct option *row, const char *value, void *base, struct err *e)
-{
-    size_t n;
-    return option_list(row, value, base, address_each, &n, e);
-}
-
 /* ── client networks ── */
 
 /* Adds one element to a list of client networks: a network, or the keyword "local", which only sets a flag. */
@@ -347,13 +325,6 @@ static int client_each(const struct option *row, const char *element, size_t i, 
         return 0;
     }
     return option_network(element, &c->networks[c->n++], e);
-}
-
-/* Parses a list of client networks. client_each counts them itself, because the keyword "local" is not one. */
-static int clients_set(const struct option *row, const char *value, void *base, struct err *e)
-{
-    size_t n;
-    return option_list(row, value, base, client_each, &n, e);
 }
 
 /* ── failover clusters ── */
@@ -413,14 +384,17 @@ static const char *check_hide(const char *value, char out[OPTION_REDACTED_MAX])
     return out;
 }
 
-const struct option_type option_listen = {"addresses", .set = listen_set};
-const struct option_type option_networks = {"networks", .set = networks_set, .is_portable = option_always_portable};
-const struct option_type option_regions = {"regions", .set = regions_set, .is_portable = option_always_portable};
+const struct option_type option_listen = {"addresses", .set = option_list_set, .each = listen_each};
+const struct option_type option_networks = {"networks", .set = option_list_set, .each = network_each,
+                                            .is_portable = option_always_portable};
+const struct option_type option_regions = {"regions", .set = option_list_set, .each = region_each,
+                                           .is_portable = option_always_portable};
 const struct option_type option_domains = {"domains", .set = domains_set, .is_portable = option_always_portable};
-const struct option_type option_files = {"paths", .set = files_set, .clear = option_texts_clear};
+const struct option_type option_files = {"paths", .set = option_list_set, .each = file_each,
+                                         .clear = option_texts_clear};
 const struct option_type option_texts = {"list", .set = texts_set, .clear = option_texts_clear};
-const struct option_type option_addresses = {"addresses", .set = addresses_set};
+const struct option_type option_addresses = {"addresses", .set = option_list_set, .each = address_each};
 const struct option_type option_check = {"check", .set = check_set, .clear = check_clear,
                                          .is_portable = option_always_portable, .redact = check_hide};
 const struct option_type option_clusters = {"domains", .set = clusters_set, .is_portable = option_always_portable};
-const struct option_type option_clients = {"networks", .set = clients_set};
+const struct option_type option_clients = {"networks", .set = option_list_set, .each = client_each};

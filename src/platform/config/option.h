@@ -23,12 +23,16 @@
 
 struct option;
 
+/* Parses and stores element `i` of a list. Returns 0 or an error. */
+typedef int option_each(const struct option *row, const char *element, size_t i, void *base, struct err *e);
+
 /* The value type of an option. `base` is the struct that row->offset refers to. */
 struct option_type {
     const char *name; /* type name in the manual, such as "duration" */
     /* Parses `value` into the field. It is called at most once for a field, which is zero unless the section's init
      * callback has set it. Returns 0, or ERR_BADARG with a message that describes a valid value. */
     int (*set)(const struct option *row, const char *value, void *base, struct err *e);
+    option_each *each;                                   /* parses one element, if `set` is option_list_set */
     void (*clear)(const struct option *row, void *base); /* frees the field's memory; may be NULL */
     /* Returns true if `value` names no file, socket or program, so that it may come from the network. If it is NULL, as
      * for a new type, no value may. */
@@ -120,12 +124,13 @@ int option_name_check(const char *name, size_t max, const char *kind, struct err
 /* The `clear` callback for an option that owns one string. */
 void option_text_clear(const struct option *row, void *base);
 
-/* Parses and stores element `i` of a list. Returns 0 or an error. */
-typedef int option_each(const struct option *row, const char *element, size_t i, void *base, struct err *e);
 /* Splits a comma-separated value and calls `each` with every trimmed element and its index. Returns 0 and sets *count,
  * or returns the first error. Too many or overlong elements yield ERR_BADARG. */
 int option_list(const struct option *row, const char *value, void *base, option_each *each, size_t *count,
                 struct err *e) MUST_CHECK;
+/* The `set` callback for a plain list: passes the elements to row->type->each, and stores their number if the row has
+ * a count_offset. */
+int option_list_set(const struct option *row, const char *value, void *base, struct err *e);
 /* Parses an address with an optional /prefix. Returns 0, or ERR_BADARG if it is invalid or has host bits set. */
 int option_network(const char *text, struct config_network *out, struct err *e) MUST_CHECK;
 /* Parses HOST[:PORT], such as "etcd-1.example:2379" or "[2001:db8::5]". Sets *len to the length of the host part, and

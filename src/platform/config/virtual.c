@@ -81,11 +81,6 @@ static int virtual_each(const struct option *row, const char *element, size_t i,
     return rc;
 }
 
-static int virtual_set(const struct option *row, const char *value, void *base, struct err *e)
-{
-    return option_list(row, value, base, virtual_each, option_list_count(row, base), e);
-}
-
 static void virtual_clear(const struct option *row, void *base)
 {
     struct config_service *service = base;
@@ -93,7 +88,7 @@ static void virtual_clear(const struct option *row, void *base)
     service->virtuals = NULL;
 }
 
-const struct option_type option_virtual = {"list", .set = virtual_set, .clear = virtual_clear,
+const struct option_type option_virtual = {"list", .set = option_list_set, .each = virtual_each, .clear = virtual_clear,
                                            .is_portable = option_always_portable};
 
 /* Adds the addresses of a service's section to `seen`, a tree of tsearch(3). */

@@ -81,11 +81,6 @@ static int import_each(const struct option *row, const char *element, size_t i, 
     return import_parse(element, (struct config_import *)option_field(row, base) + i, e);
 }
 
-static int imports_set(const struct option *row, const char *value, void *base, struct err *e)
-{
-    return option_list(row, value, base, import_each, option_list_count(row, base), e);
-}
-
 /* Stores element `i` of the endpoints as "host:port". row->min is the default port. */
 static int host_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
@@ -107,13 +102,9 @@ static int host_each(const struct option *row, const char *element, size_t i, vo
     return 0;
 }
 
-static int hosts_set(const struct option *row, const char *value, void *base, struct err *e)
-{
-    return option_list(row, value, base, host_each, option_list_count(row, base), e);
-}
-
-static const struct option_type option_imports = {"imports", .set = imports_set};
-static const struct option_type option_hosts = {"hosts", .set = hosts_set, .clear = option_texts_clear};
+static const struct option_type option_imports = {"imports", .set = option_list_set, .each = import_each};
+static const struct option_type option_hosts = {"hosts", .set = option_list_set, .each = host_each,
+                                                .clear = option_texts_clear};
 
 static const struct option options[] = {
     {"etcd", "endpoints", &option_hosts, LIST_AT(endpoints), .value = "127.0.0.1:2379", .min = ETCD_PORT,
