@@ -98,49 +98,39 @@ void modules_reloaded(struct modules *m, const struct inputs *in, const struct c
     }
 }
 
+/* Calls `hook` of each running module that has it, with the module's state and the other arguments. */
+#define CALL_RUNNING(m, hook, ...)                                                                                     \
+    do {                                                                                                               \
+        for (size_t i = 0; i < n_modules; i++) {                                                                       \
+            const struct module *module = module_table[i].module;                                                      \
+            if ((m)->is_running[i] && module->hook != NULL)                                                            \
+                module->hook((m)->state[i], __VA_ARGS__);                                                              \
+        }                                                                                                              \
+    } while (0)
+
 void modules_emit(struct modules *m, enum module_event event)
 {
-    for (size_t i = 0; i < n_modules; i++) {
-        const struct module *module = module_table[i].module;
-        if (m->is_running[i] && module->on_event != NULL)
-            module->on_event(m->state[i], event);
-    }
+    CALL_RUNNING(m, on_event, event);
 }
 
 void modules_change(struct modules *m, const struct registry_change *change)
 {
-    for (size_t i = 0; i < n_modules; i++) {
-        const struct module *module = module_table[i].module;
-        if (m->is_running[i] && module->on_change != NULL)
-            module->on_change(m->state[i], change);
-    }
+    CALL_RUNNING(m, on_change, change);
 }
 
 void modules_setting(struct modules *m, const struct registry_setting *setting)
 {
-    for (size_t i = 0; i < n_modules; i++) {
-        const struct module *module = module_table[i].module;
-        if (m->is_running[i] && module->on_setting != NULL)
-            module->on_setting(m->state[i], setting);
-    }
+    CALL_RUNNING(m, on_setting, setting);
 }
 
 void modules_tokens(struct modules *m, const struct access_tokens *tokens)
 {
-    for (size_t i = 0; i < n_modules; i++) {
-        const struct module *module = module_table[i].module;
-        if (m->is_running[i] && module->on_tokens != NULL)
-            module->on_tokens(m->state[i], tokens);
-    }
+    CALL_RUNNING(m, on_tokens, tokens);
 }
 
 void modules_each_client(const struct modules *m, access_client_fn *visit, void *arg)
 {
-    for (size_t i = 0; i < n_modules; i++) {
-        const struct module *module = module_table[i].module;
-        if (m->is_running[i] && module->each_client != NULL)
-            module->each_client(m->state[i], visit, arg);
-    }
+    CALL_RUNNING(m, each_client, visit, arg);
 }
 
 uint64_t modules_next_ms(const struct modules *m)
@@ -157,11 +147,7 @@ uint64_t modules_next_ms(const struct modules *m)
 struct module_status modules_status(const struct modules *m)
 {
     struct module_status status = {.not_ready = NULL};
-    for (size_t i = 0; i < n_modules; i++) {
-        const struct module *module = module_table[i].module;
-        if (m->is_running[i] && module->status != NULL)
-            module->status(m->state[i], &status);
-    }
+    CALL_RUNNING(m, status, &status);
     return status;
 }
 

@@ -244,6 +244,10 @@ struct http_route {
 /* NULL-terminated list of route tables, each ending with a NULL pattern. A path that matches a literal pattern is not
  * matched against patterns with placeholders. */
 extern const struct http_route *const http_routes[];
+/* Declares `route`, and visits all routes in order. `break` only skips the rest of a table. */
+#define HTTP_FOR_EACH_ROUTE(route)                                                                                     \
+    for (const struct http_route *const *table = http_routes; *table != NULL; table++)                                 \
+        for (const struct http_route *route = *table; route->pattern != NULL; route++)
 
 #define HTTP_WORD_SIZE 64
 /* Copies the first word of a space-separated *list, such as http_route.query, to `word`, and removes it from the list.

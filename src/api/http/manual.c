@@ -17,18 +17,16 @@ static void write_parameters(const struct http_route *r, struct buf *out)
 void http_write_man(struct buf *out)
 {
     buf_puts(out, ".Bl -tag -width Ds\n");
-    for (const struct http_route *const *table = http_routes; *table != NULL; table++) {
-        for (const struct http_route *r = *table; r->pattern != NULL; r++) {
-            buf_puts(out, ".It");
-            unsigned methods = r->methods;
-            if (r->is_write) /* Such a route accepts GET only for legacy clients. */
-                methods &= ~(unsigned)HTTP_GET;
-            for (const struct http_method_name *m = http_methods; m->name != NULL; m++)
-                if ((methods & m->method) != 0)
-                    buf_printf(out, " Cm %s", m->name);
-            buf_printf(out, " Pa %s\n%s\n", r->pattern, r->help);
-            write_parameters(r, out);
-        }
+    HTTP_FOR_EACH_ROUTE (r) {
+        buf_puts(out, ".It");
+        unsigned methods = r->methods;
+        if (r->is_write) /* Such a route accepts GET only for legacy clients. */
+            methods &= ~(unsigned)HTTP_GET;
+        for (const struct http_method_name *m = http_methods; m->name != NULL; m++)
+            if ((methods & m->method) != 0)
+                buf_printf(out, " Cm %s", m->name);
+        buf_printf(out, " Pa %s\n%s\n", r->pattern, r->help);
+        write_parameters(r, out);
     }
     buf_puts(out, ".El\n");
 }

@@ -180,11 +180,9 @@ static void write_operation(struct json *j, const char *method, const struct htt
 /* Returns true if no earlier route has the same pattern. OpenAPI lists each path once, with all its methods. */
 static bool is_first_with_pattern(const struct http_route *row)
 {
-    for (const struct http_route *const *table = http_routes; *table != NULL; table++) {
-        for (const struct http_route *r = *table; r->pattern != NULL; r++)
-            if (strcmp(r->pattern, row->pattern) == 0)
-                return r == row;
-    }
+    HTTP_FOR_EACH_ROUTE (r)
+        if (strcmp(r->pattern, row->pattern) == 0)
+            return r == row;
     return true;
 }
 
@@ -194,14 +192,12 @@ static void write_path_item(struct json *j, const struct http_route *row)
     char text[PATH_SIZE];
     format_path(row->pattern, text);
     json_open(j, text, '{');
-    for (const struct http_route *const *table = http_routes; *table != NULL; table++) {
-        for (const struct http_route *r = *table; r->pattern != NULL; r++) {
-            if (strcmp(r->pattern, row->pattern) != 0)
-                continue;
-            for (const struct http_method_name *m = http_methods; m->name != NULL; m++)
-                if ((r->methods & m->method) != 0)
-                    write_operation(j, m->lower_case, r);
-        }
+    HTTP_FOR_EACH_ROUTE (r) {
+        if (strcmp(r->pattern, row->pattern) != 0)
+            continue;
+        for (const struct http_method_name *m = http_methods; m->name != NULL; m++)
+            if ((r->methods & m->method) != 0)
+                write_operation(j, m->lower_case, r);
     }
     json_close(j, '}');
 }
@@ -255,11 +251,9 @@ static enum http_outcome openapi(struct http_call *call)
     json_open(&j, NULL, '{');
     write_head(&j, call->server->version);
     json_open(&j, "paths", '{');
-    for (const struct http_route *const *table = http_routes; *table != NULL; table++) {
-        for (const struct http_route *r = *table; r->pattern != NULL; r++)
-            if (is_first_with_pattern(r))
-                write_path_item(&j, r);
-    }
+    HTTP_FOR_EACH_ROUTE (r)
+        if (is_first_with_pattern(r))
+            write_path_item(&j, r);
     json_close(&j, '}');
     write_components(&j);
     json_close(&j, '}');
