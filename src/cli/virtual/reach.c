@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "platform/net/socket_address.h"
+#include "platform/net/sockopt.h"
 
 #define REFUSAL_MS   200
 #define DISCARD_PORT 9
@@ -17,11 +18,6 @@
 static int open_socket(const struct ip_endpoint *at)
 {
     return socket(at->is_v6 ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-}
-
-static void set_option(int fd, int level, int name, int value)
-{
-    (void)setsockopt(fd, level, name, &value, sizeof(value));
 }
 
 /* Returns the socket, or closes it and returns -1. */
@@ -38,12 +34,11 @@ static int start_connect(int fd, const struct ip_endpoint *at)
  * answers that with a reset, which the program behind the port never notices. It needs no raw socket. */
 static int start_ack(const struct ip_endpoint *at)
 {
-    const struct linger no_linger = {.l_onoff = 1}; /* Closing would otherwise repeat a FIN for minutes. */
     int fd = open_socket(at);
-    (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &no_linger, sizeof(no_linger));
-    set_option(fd, IPPROTO_TCP, TCP_REPAIR, 1);
+    sockopt_reset_on_close(fd); /* Closing would otherwise repeat a FIN for minutes. */
+    sockopt_set(fd, IPPROTO_TCP, TCP_REPAIR, 1);
     fd = start_connect(fd, at);
-    set_option(fd, IPPROTO_TCP, TCP_REPAIR, 0);
+    sockopt_set(fd, IPPROTO_TCP, TCP_REPAIR, 0);
     return fd;
 }
 
@@ -86,9 +81,9 @@ int reach_check_rules(const struct ip_endpoint *virtual)
     other.port = virtual->port == DISCARD_PORT ? DISCARD_PORT + 1 : DISCARD_PORT;
     int fd = open_socket(&other);
     if (other.is_v6)
-        set_option(fd, IPPROTO_IPV6, IPV6_UNICAST_HOPS, 1);
+        sockopt_set(fd, IPPROTO_IPV6, IPV6_UNICAST_HOPS, 1);
     else
-        set_option(fd, IPPROTO_IP, IP_TTL, 1);
+        sockopt_set(fd, IPPROTO_IP, IP_TTL, 1);
     if (start_connect(fd, &other) < 0)
         return ERR_IO;
     int error = wait_for_result(fd, POLLOUT, REFUSAL_MS);

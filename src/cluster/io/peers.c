@@ -212,8 +212,7 @@ static void disconnect(struct peer *peer)
     ev_io_stop(peer->peers->options.loop, &peer->io);
     tls_close(peer->tls);
     peer->tls = NULL;
-    const struct linger reset = {.l_onoff = 1}; /* A REPORT that has failed must not be retransmitted later. */
-    (void)setsockopt(peer->io.fd, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
+    sockopt_reset_on_close(peer->io.fd); /* A REPORT that has failed must not be retransmitted later. */
     close(peer->io.fd);
     buf_fini(&peer->in);
     buf_fini(&peer->out);

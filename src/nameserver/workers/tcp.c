@@ -24,6 +24,7 @@
 #include "base/must.h"
 #include "base/xalloc.h"
 #include "nameserver/workers/tcp_private.h"
+#include "platform/net/sockopt.h"
 
 #define ACCEPT_BATCH 64 /* Maximum accepts per listener and event loop iteration. */
 #define PAUSE_S      0.1
@@ -148,7 +149,7 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
     make_room(t, client);
 
     struct tcp_conn *c = xcalloc(1, sizeof(*c));
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    sockopt_set(fd, IPPROTO_TCP, TCP_NODELAY, 1);
     c->tcp = t;
     c->client = client;
     c->remote = remote;
@@ -240,8 +241,8 @@ void tcp_listen(struct tcp *t, int fd)
 {
     struct tcp_listener *l = xcalloc(1, sizeof(*l));
     /* Accepted connections inherit these buffer sizes. */
-    (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &(int){RECEIVE_BUFFER}, sizeof(int));
-    (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &(int){SEND_BUFFER}, sizeof(int));
+    sockopt_set(fd, SOL_SOCKET, SO_RCVBUF, RECEIVE_BUFFER);
+    sockopt_set(fd, SOL_SOCKET, SO_SNDBUF, SEND_BUFFER);
     l->tcp = t;
     list_push(&t->listeners, &l->link);
     ev_io_init(&l->io, on_acceptable, fd, EV_READ);

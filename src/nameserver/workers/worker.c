@@ -22,6 +22,7 @@
 #include "base/io/timer.h"
 #include "base/xalloc.h"
 #include "nameserver/workers/udp.h"
+#include "platform/net/sockopt.h"
 #include "platform/sys/thread.h"
 
 #define FORWARDED_MAX 4096 /* Maximum in-flight forwarded queries. Memory is touched only when used. */
@@ -243,7 +244,7 @@ void worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wil
     /* Make the kernel prefer this socket for datagrams that arrive on the worker's CPU, so that they stay in its cache.
      * Kernels without support for this distribute datagrams by source address as usual. */
     if (w->cpu != WORKER_ANY_CPU)
-        (void)setsockopt(pair->udp, SOL_SOCKET, SO_INCOMING_CPU, &w->cpu, sizeof(w->cpu));
+        sockopt_set(pair->udp, SOL_SOCKET, SO_INCOMING_CPU, w->cpu);
 
     struct udp_options o = {
         .fd = pair->udp,

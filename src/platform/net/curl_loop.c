@@ -384,12 +384,19 @@ static bool is_numeric(const char *host)
     return strchr(host, ':') != NULL || inet_aton(host, &v4) != 0;
 }
 
+/* Sets what all transfers need. An empty proxy overrides the proxy environment variables. */
+static bool set_common(CURL *easy)
+{
+    return compat_limit_protocols(easy) == CURLE_OK && curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
+           curl_easy_setopt(easy, CURLOPT_PROXY, "") == CURLE_OK;
+}
+
 /* Starts a transfer. `to->timeout_ms` is 0 if it has no deadline. */
 static int start(struct curl_loop *c, CURL *easy, const struct curl_destination *to)
 {
     /* The first transfer certainly needs a lookup. A refused one would appear as an error in a transcript. */
     bool looks_up_first = c->cache == NULL && to->timeout_ms == 0;
-    if (compat_limit_protocols(easy) != CURLE_OK)
+    if (!set_common(easy))
         return ERR_NOMEM;
     if (is_numeric(to->host))
         return curl_multi_add_handle(c->multi, easy) == CURLM_OK ? 0 : ERR_NOMEM;

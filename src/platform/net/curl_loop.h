@@ -30,8 +30,8 @@ void curl_loop_free(struct curl_loop *c);
 /* Makes a handle require TLS 1.2 or later, and trust only the CAs of `trust`, which must outlive its transfers. Returns
  * false if libcurl runs out of memory. */
 bool curl_loop_set_trust(CURL *easy, struct tls *trust) MUST_CHECK;
-/* Starts a transfer to the host of its URL. The caller still owns `easy`. A lookup may take 30 s in addition to the
- * handle's timeouts. Returns 0, or ERR_NOMEM if libcurl or the lookup lacks resources. */
+/* Starts a transfer to the host of its URL, never through a proxy. The caller still owns `easy`. A lookup may take
+ * 30 s in addition to the handle's timeouts. Returns 0, or ERR_NOMEM if libcurl or the lookup lacks resources. */
 int curl_loop_add(struct curl_loop *c, CURL *easy) MUST_CHECK;
 
 struct curl_destination {

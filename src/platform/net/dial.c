@@ -209,14 +209,14 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
  * Otherwise tries the next address. */
 static void on_connected(struct dial *d)
 {
-    int fd = d->io.fd, code = 0, on = 1;
+    int fd = d->io.fd, code = 0;
     socklen_t len = sizeof(code);
     if (getsockopt(fd, SOL_SOCKET, SO_ERROR, &code, &len) != 0)
         code = errno;
     if (code == 0) {
         ev_io_stop(d->loop, &d->io);
         d->io.fd = -1; /* Ownership of the socket passes to the callback. */
-        setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
+        sockopt_set(fd, IPPROTO_TCP, TCP_NODELAY, 1);
         finish(d, fd);
         return;
     }

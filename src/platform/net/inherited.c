@@ -18,6 +18,7 @@
 #include "base/xalloc.h"
 #include "platform/net/listen.h"
 #include "platform/net/socket_address.h"
+#include "platform/net/sockopt.h"
 
 #define FIRST_FD 3
 
@@ -35,7 +36,7 @@ void inherited_add(struct inherited *set, int fd, enum socket_origin origin)
     /* systemd sets this option, with which any user who may use the port can bind the same UDP address and receive its
      * queries. The change also applies to systemd's copy, and so outlasts this process. */
     if (option_of(fd, SO_TYPE) == SOCK_DGRAM)
-        (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){0}, sizeof(int));
+        sockopt_set(fd, SOL_SOCKET, SO_REUSEADDR, 0);
     set->sockets = xreallocarray(set->sockets, set->n + 1, sizeof(*set->sockets));
     set->sockets[set->n++] = (struct inherited_socket){.fd = fd, .origin = origin};
 }
@@ -55,7 +56,7 @@ static void close_reservation(int fd)
 {
     struct stat st;
     if (fstat(fd, &st) == 0 && st.st_uid != geteuid())
-        (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int));
+        sockopt_set(fd, SOL_SOCKET, SO_REUSEADDR, 1);
     close(fd);
 }
 

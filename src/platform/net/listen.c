@@ -27,6 +27,7 @@
 #include "base/log.h"
 #include "base/text/cstr.h"
 #include "platform/net/socket_address.h"
+#include "platform/net/sockopt.h"
 
 #define BACKLOG       1024
 #define UDP_BUFFER    (1024 * 1024) /* requested buffer size; the kernel caps it at net.core.rmem_max */
@@ -113,27 +114,22 @@ static int fail(const struct config_listen *at, int socktype, int fd, int error,
                    hint(at, error));
 }
 
-static int set_int(int fd, int level, int name, int value)
-{
-    return setsockopt(fd, level, name, &value, sizeof(value));
-}
-
 /* Tunes a DNS socket. Responses have at most 1232 bytes, so ICMP messages that claim a smaller MTU are ignored, and
  * IPv4 sets DF (RFC 9715 section 3.1), which also saves generating a fragment ID. A wildcard socket must report each
  * query's local address; only a failure of that option returns -1. */
 static int set_udp_options(int fd, const struct config_listen *at)
 {
-    (void)set_int(fd, SOL_SOCKET, SO_RCVBUF, UDP_BUFFER);
-    (void)set_int(fd, SOL_SOCKET, SO_SNDBUF, UDP_BUFFER);
+    (void)sockopt_set(fd, SOL_SOCKET, SO_RCVBUF, UDP_BUFFER);
+    (void)sockopt_set(fd, SOL_SOCKET, SO_SNDBUF, UDP_BUFFER);
     if (at->is_v6)
-        (void)set_int(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, IPV6_PMTUDISC_OMIT);
+        (void)sockopt_set(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, IPV6_PMTUDISC_OMIT);
     else
-        (void)set_int(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE);
+        (void)sockopt_set(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE);
     if (!listen_is_wildcard(at))
         return 0;
     if (at->is_v6)
-        return set_int(fd, IPPROTO_IPV6, IPV6_RECVPKTINFO, 1);
-    return set_int(fd, IPPROTO_IP, IP_PKTINFO, 1);
+        return sockopt_set(fd, IPPROTO_IPV6, IPV6_RECVPKTINFO, 1);
+    return sockopt_set(fd, IPPROTO_IP, IP_PKTINFO, 1);
 }
 
 /* Stores the port that `fd` is bound to in at->port. Returns 0, or -1 with errno set. */
@@ -152,16 +148,16 @@ static int set_options(int fd, const struct config_listen *at, int socktype, enu
 {
     int rc = 0;
     if (at->is_v6)
-        rc = set_int(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1);
+        rc = sockopt_set(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1);
     /* The IPv4 option also applies to IPv6 sockets. Where it is not supported, bind reports a missing address. */
     if (!listen_is_wildcard(at))
-        (void)set_int(fd, IPPROTO_IP, IP_FREEBIND, 1);
+        (void)sockopt_set(fd, IPPROTO_IP, IP_FREEBIND, 1);
     if (rc == 0 && socktype == SOCK_STREAM)
-        rc = set_int(fd, SOL_SOCKET, SO_REUSEADDR, 1);
+        rc = sockopt_set(fd, SOL_SOCKET, SO_REUSEADDR, 1);
     if (rc == 0 && socktype == SOCK_DGRAM)
         rc = set_udp_options(fd, at);
     if (rc == 0 && sharing == SHARED)
-        rc = set_int(fd, SOL_SOCKET, SO_REUSEPORT, 1);
+        rc = sockopt_set(fd, SOL_SOCKET, SO_REUSEPORT, 1);
     return rc;
 }
 
@@ -271,9 +267,9 @@ bool listen_retry(const struct config_listen *at, int fd)
 int listen_reserve(struct config_listen *at, int listener)
 {
     int fd;
-    (void)set_int(listener, SOL_SOCKET, SO_REUSEPORT, 1); /* An inherited listener may lack it. */
+    (void)sockopt_set(listener, SOL_SOCKET, SO_REUSEPORT, 1); /* An inherited listener may lack it. */
     /* With SO_REUSEADDR, a socket that does not listen would exclude nobody. */
-    if (open_inet(at, SOCK_STREAM, SHARED, &fd) == 0 && set_int(fd, SOL_SOCKET, SO_REUSEADDR, 0) == 0)
+    if (open_inet(at, SOCK_STREAM, SHARED, &fd) == 0 && sockopt_set(fd, SOL_SOCKET, SO_REUSEADDR, 0) == 0)
         return fd;
     listen_close(at, fd);
     return -1;
@@ -359,7 +355,8 @@ static int try_open_first_pair(struct config_listen *at, struct listen_pair *pai
         }
         return fail(at, SOCK_STREAM, -1, error, e);
     }
-    if (set_int(pair->udp, SOL_SOCKET, SO_REUSEPORT, 1) != 0 || set_int(pair->tcp, SOL_SOCKET, SO_REUSEPORT, 1) != 0)
+    if (sockopt_set(pair->udp, SOL_SOCKET, SO_REUSEPORT, 1) != 0 ||
+        sockopt_set(pair->tcp, SOL_SOCKET, SO_REUSEPORT, 1) != 0)
         return fail(at, SOCK_STREAM, -1, errno, e);
     return 0;
 }
@@ -381,7 +378,7 @@ static int adopt(const struct config_listen *at, int socktype, int fd, struct er
     if (fd < 0)
         return 0;
     int rc = listen_adopt(at, socktype, fd, e);
-    (void)set_int(fd, SOL_SOCKET, SO_REUSEPORT, 1); /* lets the other workers bind the same port */
+    (void)sockopt_set(fd, SOL_SOCKET, SO_REUSEPORT, 1); /* lets the other workers bind the same port */
     return rc;
 }
 

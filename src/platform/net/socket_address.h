@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "model/spec/endpoint.h"
+#include "platform/net/sockopt.h"
 
 #ifndef IPV6_PREFER_SRC_PUBLIC
 #define IPV6_PREFER_SRC_PUBLIC 0x0002 /* glibc lacks this constant of RFC 5014. */
@@ -80,8 +81,7 @@ static inline bool socket_address_is_missing(union socket_address at)
 /* Makes an IPv6 socket avoid temporary source addresses, which last only days (RFC 8981). Call it before connect. */
 static inline void socket_prefer_stable_source(int fd)
 {
-    const int preference = IPV6_PREFER_SRC_PUBLIC;
-    (void)setsockopt(fd, IPPROTO_IPV6, IPV6_ADDR_PREFERENCES, &preference, sizeof(preference));
+    sockopt_set(fd, IPPROTO_IPV6, IPV6_ADDR_PREFERENCES, IPV6_PREFER_SRC_PUBLIC);
 }
 
 /* Returns true if this host has the address. A successful bind does not show that, because ip_nonlocal_bind allows any

@@ -9,22 +9,18 @@
 
 void tune_connection(int fd)
 {
-    const int on = 1, idle = KEEPALIVE_IDLE_S, interval = KEEPALIVE_INTERVAL_S, count = KEEPALIVE_COUNT;
-
     /* On a Unix socket these fail, and are not needed. */
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
-    (void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on));
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle, sizeof(idle));
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &interval, sizeof(interval));
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &count, sizeof(count));
+    sockopt_set(fd, IPPROTO_TCP, TCP_NODELAY, 1);
+    sockopt_set(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
+    sockopt_set(fd, IPPROTO_TCP, TCP_KEEPIDLE, KEEPALIVE_IDLE_S);
+    sockopt_set(fd, IPPROTO_TCP, TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S);
+    sockopt_set(fd, IPPROTO_TCP, TCP_KEEPCNT, KEEPALIVE_COUNT);
 }
 
 void hide_connection(int fd)
 {
-    const int off = 0;
-    const struct linger reset_on_close = {.l_onoff = 1, .l_linger = 0};
-    setsockopt(fd, IPPROTO_TCP, TCP_QUICKACK, &off, sizeof(off));
-    setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset_on_close, sizeof(reset_on_close));
+    sockopt_set(fd, IPPROTO_TCP, TCP_QUICKACK, 0);
+    sockopt_reset_on_close(fd);
 }
 
 /* The error queue could tell the same, but IP_RECVERR also makes a stray ICMP error end an established connection. */

@@ -9,6 +9,19 @@
 /* Size in bytes of the ancillary data that holds a datagram's local address. Requires _GNU_SOURCE. */
 #define PKTINFO_CONTROL_MAX CMSG_SPACE(sizeof(struct in6_pktinfo))
 
+/* Sets an option whose value is an int. Returns the result of setsockopt. */
+static inline int sockopt_set(int fd, int level, int name, int value)
+{
+    return setsockopt(fd, level, name, &value, sizeof(value));
+}
+
+/* Makes closing the socket send a reset, and discard what the peer has not received. */
+static inline void sockopt_reset_on_close(int fd)
+{
+    const struct linger reset = {.l_onoff = 1};
+    (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
+}
+
 /* Enables TCP_NODELAY, and keepalives that detect a dead peer within two minutes. Harmless on a Unix socket. */
 void tune_connection(int fd);
 /* Prepares a TCP socket that has not connected yet to test a port without the listening program's notice. The last ACK

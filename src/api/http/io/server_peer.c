@@ -96,10 +96,9 @@ void peer_charge(struct http_connection *p, size_t bytes)
 void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, socklen_t len, int daemon)
 {
     struct httpd *h = httpd;
-    const unsigned unsent = UNSENT_MAX_MS;
     tune_connection(fd);
     /* This fails harmlessly on a Unix socket. */
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &unsent, sizeof(unsent));
+    sockopt_set(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, UNSENT_MAX_MS);
     h->must_run = true;
     /* MHD_add_connection closes the socket on failure */
     (void)MHD_add_connection(h->daemons[daemon].mhd, fd, (const struct sockaddr *)from, len);
