@@ -14,15 +14,6 @@
 #define RETRY_MIN_MS    50
 #define RETRY_MAX_MS    2000
 
-/* Copies the string `from` to `*at`, advances `*at` past it and returns the copy. */
-static const char *copy_string(char **at, const char *from)
-{
-    size_t size = strlen(from) + 1;
-    const char *copy = memcpy(*at, from, size);
-    *at += size;
-    return copy;
-}
-
 void context_init(struct cluster_context *ctx, const struct cluster_options *o, const struct cluster_deps *deps,
                   void (*on_recovered)(struct cluster_context *ctx))
 {
@@ -30,9 +21,9 @@ void context_init(struct cluster_context *ctx, const struct cluster_options *o, 
     ctx->staleness_ms = o->max_staleness_ms;
     ctx->strings = xmalloc(strlen(o->prefix) + 1 + strlen(o->node) + 1 + strlen(o->address) + 1);
     char *at = ctx->strings;
-    ctx->options.prefix = copy_string(&at, o->prefix);
-    ctx->options.node = copy_string(&at, o->node);
-    ctx->options.address = copy_string(&at, o->address);
+    ctx->options.prefix = cstr_pack(&at, o->prefix);
+    ctx->options.node = cstr_pack(&at, o->node);
+    ctx->options.address = cstr_pack(&at, o->address);
     ctx->prefix_len = strlen(o->prefix);
 }
 

@@ -33,6 +33,15 @@ static inline void cstr_from_bytes(char *out, const void *bytes, size_t len)
     out[len] = '\0';
 }
 
+/* Copies `text` to *at, which must have room, and moves *at past the copy. Returns the copy. */
+static inline char *cstr_pack(char **at, const char *text)
+{
+    size_t size = strlen(text) + 1;
+    char *copy = memcpy(*at, text, size);
+    *at += size;
+    return copy;
+}
+
 /* Returns whether `text` is NULL or "". */
 static inline bool cstr_is_empty(const char *text)
 {

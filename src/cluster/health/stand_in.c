@@ -77,15 +77,6 @@ bool stand_in_is_needed_for(const struct node *owner)
     return owner->heartbeat.has_failed && !node_has_session(owner);
 }
 
-static uint32_t count_live_nodes(const struct membership *m)
-{
-    uint32_t n_nodes = 0;
-    LIST_FOR_EACH (const struct node, n, membership_nodes(m), link)
-        if (node_has_session(n))
-            n_nodes++;
-    return n_nodes;
-}
-
 void stand_ins_begin_scan(struct stand_ins *s, bool lacks_etcd, bool is_settling)
 {
     uint64_t level = fair_level(&s->tokens, BUDGET);
@@ -103,7 +94,7 @@ void stand_ins_begin_scan(struct stand_ins *s, bool lacks_etcd, bool is_settling
     s->is_settling = is_settling;
     s->min_interval_ms = 0; /* While etcd works, an adoption ends the probes within seconds. */
     if (is_settling)
-        s->min_interval_ms = NODE_SHARE_MS * count_live_nodes(s->deps->membership);
+        s->min_interval_ms = NODE_SHARE_MS * membership_session_count(s->deps->membership);
 }
 
 /* Returns true if the instance is bound to this node's host. Such an instance has an owner only in a local snapshot. */

@@ -85,6 +85,7 @@ struct node *membership_self(const struct membership *m);
 const struct list *membership_nodes(const struct membership *m);      /* All nodes ever seen, starting with this one. */
 struct node *node_find(const struct membership *m, const char *name); /* Returns NULL if there is none. */
 struct node *node_find_or_add(struct membership *m, const char *name);
+uint32_t membership_session_count(const struct membership *m); /* The number of nodes that have a session. */
 uint64_t membership_process_count(const struct membership *m); /* Grows with each new token or ns_offer. */
 /* Returns the node that the registry knows as `info`, where NULL stands for this node. */
 const struct node *node_of_info(const struct membership *m, const struct node_info *info);

@@ -90,6 +90,15 @@ const struct list *membership_nodes(const struct membership *m)
     return &m->nodes;
 }
 
+uint32_t membership_session_count(const struct membership *m)
+{
+    uint32_t n_sessions = 0;
+    LIST_FOR_EACH (const struct node, n, membership_nodes(m), link)
+        if (node_has_session(n))
+            n_sessions++;
+    return n_sessions;
+}
+
 uint64_t membership_process_count(const struct membership *m)
 {
     return m->n_processes;

@@ -43,15 +43,6 @@ static void read_directory(struct cluster_store *s, const char *directory, struc
 
 /* ── node keys ── */
 
-static uint32_t count_sessions(const struct cluster_store *s)
-{
-    uint32_t n_sessions = 0;
-    LIST_FOR_EACH (const struct node, n, membership_nodes(s->membership), link)
-        if (node_has_session(n))
-            n_sessions++;
-    return n_sessions;
-}
-
 /* Returns true if the valid node keys in the result are exactly those that the membership has. */
 static bool do_nodes_match(const struct cluster_store *s, const struct etcd_range_result *result)
 {
@@ -68,7 +59,7 @@ static bool do_nodes_match(const struct cluster_store *s, const struct etcd_rang
             return false;
         n_valid++;
     }
-    return n_valid == count_sessions(s);
+    return n_valid == membership_session_count(s->membership);
 }
 
 /* Verifies the node keys, and triggers a resync if they differ from the membership. If this node wrongly considered a
@@ -162,7 +153,7 @@ static void start_audit(struct cluster_store *s)
  * read every instance and node, so a fixed interval would cost the square of the cluster size. */
 static uint32_t interval_ms(const struct cluster_store *s)
 {
-    uint32_t n_sessions = count_sessions(s);
+    uint32_t n_sessions = membership_session_count(s->membership);
     if (n_sessions <= AUDITORS)
         return AUDIT_MS;
     return n_sessions * (AUDIT_MS / AUDITORS);

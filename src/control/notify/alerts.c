@@ -30,12 +30,10 @@ static char *put_text(char **at, const char *text)
 {
     if (text == NULL)
         return NULL;
-    size_t size = strlen(text) + 1;
-    char *copy = memcpy(*at, text, size);
+    char *copy = cstr_pack(at, text);
     for (char *c = copy; *c != '\0'; c++)
         if (iscntrl((unsigned char)*c))
             *c = ' ';
-    *at += size;
     return copy;
 }
 

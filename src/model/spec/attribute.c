@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/must.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
@@ -188,9 +187,7 @@ static void set_only_check(struct spec_input *in, const void *check)
 
 struct instance_spec *spec_with_port_check(const struct instance_spec *d, const char *check)
 {
-    struct instance_spec *out;
-    must(spec_edit(d, set_only_check, &check, &out, NULL) == 0);
-    return out;
+    return spec_amend(d, set_only_check, &check);
 }
 
 bool spec_is_container(const struct instance_spec *d)

@@ -154,6 +154,14 @@ int spec_edit(const struct instance_spec *d, spec_edit_fn *edit, const void *arg
     return rc;
 }
 
+struct instance_spec *spec_amend(const struct instance_spec *d, spec_edit_fn *edit, const void *arg)
+{
+    struct instance_spec *amended;
+    int rc = spec_edit(d, edit, arg, &amended, NULL);
+    must(rc == 0);
+    return amended;
+}
+
 static void set_check_tags(struct spec_input *in, const void *tags)
 {
     in->check_tags = tags;
@@ -161,10 +169,7 @@ static void set_check_tags(struct spec_input *in, const void *tags)
 
 struct instance_spec *spec_copy_with_check_tags(const struct instance_spec *d, const char *tags)
 {
-    struct instance_spec *copy;
-    int rc = spec_edit(d, set_check_tags, tags, &copy, NULL);
-    must(rc == 0);
-    return copy;
+    return spec_amend(d, set_check_tags, tags);
 }
 
 struct instance_spec *spec_with_check_tags(struct instance_spec *d, const char *tags)

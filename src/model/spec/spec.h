@@ -161,6 +161,8 @@ int spec_with_address(const struct instance_spec *d, const char *address, struct
 typedef void spec_edit_fn(struct spec_input *in, const void *arg);
 int spec_edit(const struct instance_spec *d, spec_edit_fn *edit, const void *arg, struct instance_spec **out,
               struct err *e) MUST_CHECK;
+/* Like spec_edit, for an edit that cannot make the spec invalid. */
+struct instance_spec *spec_amend(const struct instance_spec *d, spec_edit_fn *edit, const void *arg);
 /* Adds a reference and returns `d`. */
 struct instance_spec *spec_ref(struct instance_spec *d);
 void spec_unref(struct instance_spec *d); /* Frees the spec with its last reference. Accepts NULL. */

@@ -422,15 +422,6 @@ static int sqlite_load(struct store *store, store_record_fn *each, void *arg, st
 
 /* ── writes ── */
 
-/* Copies `text` to *at, and moves *at past the copy. Returns the copy. */
-static const char *copy_string(char **at, const char *text)
-{
-    size_t size = strlen(text) + 1;
-    char *to = memcpy(*at, text, size);
-    *at += size;
-    return to;
-}
-
 /* Copies the operation and its strings into one allocation. `attributes` may be "". */
 static struct sqlite_write *make_instance_write(const struct store_op *op, const char *address, const char *attributes)
 {
@@ -454,12 +445,12 @@ static struct sqlite_write *make_instance_write(const struct store_op *op, const
     };
 
     char *at = w->bytes;
-    w->service = copy_string(&at, op->service);
-    w->id = copy_string(&at, op->id);
-    w->check_tags = copy_string(&at, tags);
-    w->address = copy_string(&at, address);
+    w->service = cstr_pack(&at, op->service);
+    w->id = cstr_pack(&at, op->id);
+    w->check_tags = cstr_pack(&at, tags);
+    w->address = cstr_pack(&at, address);
     if (attributes[0] != '\0')
-        w->attributes = copy_string(&at, attributes);
+        w->attributes = cstr_pack(&at, attributes);
     return w;
 }
 
@@ -485,7 +476,7 @@ static struct sqlite_write *make_setting_write(const struct store_op *op)
     struct sqlite_write *w = xmalloc(sizeof(*w) + strlen(setting->key) + 1 + setting->len);
     *w = (struct sqlite_write){.ticket = op->ticket, .revision = op->revision, .kind = op->kind, .setting = *setting};
     char *at = w->bytes;
-    w->setting.key = copy_string(&at, setting->key);
+    w->setting.key = cstr_pack(&at, setting->key);
     if (setting->value != NULL)
         w->setting.value = memcpy(at, setting->value, setting->len);
     return w;
