@@ -20,4 +20,12 @@ static inline NEVER_NULL void *array_reserve(void *items, size_t size, size_t n,
     return xreallocarray(items, *cap, size);
 }
 
+/* Frees `n` strings and the array that holds them. */
+static inline void array_free_texts(char **texts, size_t n)
+{
+    for (size_t i = 0; i < n; i++)
+        free(texts[i]);
+    free(texts);
+}
+
 #endif

@@ -15,9 +15,7 @@ void fair_init(struct fair_queue *q, uint32_t limit, uint64_t seed)
 
 void fair_fini(struct fair_queue *q)
 {
-    MAP_FOR_EACH_SAFE (struct fair_share, s, &q->shares, node)
-        free(s);
-    map_fini(&q->shares);
+    map_free_entries(&q->shares, offsetof(struct fair_share, node));
 }
 
 /* Returns a new reference to the share `name` below `parent`, which is created if necessary.

@@ -46,6 +46,15 @@ void map_fini(struct map *m)
     *m = (struct map){0};
 }
 
+void map_free_entries(struct map *m, size_t offset)
+{
+    for (struct map_node *n = map_each(m, NULL), *next; n != NULL; n = next) {
+        next = map_each(m, n);
+        free(map_entry(n, offset));
+    }
+    map_fini(m);
+}
+
 struct map_node *map_first(const struct map *m, uint64_t hash)
 {
     struct map_node *n = *bucket_of(m, hash);

@@ -30,6 +30,8 @@ struct map {
 
 /* Frees only the buckets, and leaves the map empty. The caller owns the entries. */
 void map_fini(struct map *m);
+/* Like map_fini, but first passes each entry to free(). `offset` is that of the map_node in an entry. */
+void map_free_entries(struct map *m, size_t offset);
 /* Returns the first entry with exactly this hash, or NULL. */
 struct map_node *map_first(const struct map *m, uint64_t hash);
 /* Starts to load the bucket of `hash` into the CPU cache, to speed up a later map_first. */

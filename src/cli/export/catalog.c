@@ -392,9 +392,7 @@ struct name_list {
 
 static void name_list_fini(struct name_list *names)
 {
-    for (size_t i = 0; i < names->n; i++)
-        free(names->items[i]);
-    free(names->items);
+    array_free_texts(names->items, names->n);
 }
 
 /* Appends a copy of a service name. Returns 0, or ERR_FORMAT if the name is invalid. */

@@ -103,9 +103,7 @@ int static_records_read(struct client *c, const char *domain, struct static_reco
 
 void static_records_fini(struct static_records *r)
 {
-    for (size_t i = 0; i < r->n_keys; i++)
-        free(r->keys[i]);
-    free(r->keys);
+    array_free_texts(r->keys, r->n_keys);
     buf_fini(&r->text);
     buf_fini(&r->apex_ns);
 }

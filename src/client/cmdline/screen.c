@@ -120,9 +120,7 @@ void screen_table_init(struct screen_table *t, size_t n_columns, bool has_color)
 
 void screen_table_fini(struct screen_table *t)
 {
-    for (size_t i = 0; i < t->n_cells; i++)
-        free(t->cells[i]);
-    free(t->cells);
+    array_free_texts(t->cells, t->n_cells);
 }
 
 void screen_cell(struct screen_table *t, const char *text)

@@ -659,9 +659,7 @@ void confirmer_free(struct confirmer *c)
         spec_unref(c->probes[i].spec);
         free(c->probes[i].check);
     }
-    MAP_FOR_EACH_SAFE (struct confirmation, x, &c->confirmations, by_check)
-        free(x);
-    map_fini(&c->confirmations);
+    map_free_entries(&c->confirmations, offsetof(struct confirmation, by_check));
     fair_fini(&c->queue);
     fair_fini(&c->peer_slots);
     free(c);

@@ -82,9 +82,7 @@ void overlay_free(struct overlay *o)
     registry_set_nodes(o->registry, NULL);
     if (o->is_scanning)
         registry_walk_end(&o->cursor);
-    MAP_FOR_EACH_SAFE (struct report, r, &o->reports, by_path)
-        free(r);
-    map_fini(&o->reports);
+    map_free_entries(&o->reports, offsetof(struct report, by_path));
     stand_ins_fini(&o->stand_ins);
     free(o);
 }

@@ -58,9 +58,7 @@ void membership_free(struct membership *m)
         free(n);
     }
     map_fini(&m->nodes_by_name);
-    MAP_FOR_EACH_SAFE (struct key_copy, copy, &m->copies, by_name)
-        free(copy);
-    map_fini(&m->copies);
+    map_free_entries(&m->copies, offsetof(struct key_copy, by_name));
     free(m);
 }
 

@@ -18,12 +18,8 @@ void keys_init(struct cluster_store *s)
 
 void keys_free(struct cluster_store *s)
 {
-    MAP_FOR_EACH_SAFE (struct key, k, &s->keys.by_path, by_path)
-        free(k);
-    MAP_FOR_EACH_SAFE (struct key_owner, owner, &s->keys.owners_by_name, by_name)
-        free(owner);
-    map_fini(&s->keys.by_path);
-    map_fini(&s->keys.owners_by_name);
+    map_free_entries(&s->keys.by_path, offsetof(struct key, by_path));
+    map_free_entries(&s->keys.owners_by_name, offsetof(struct key_owner, by_name));
 }
 
 /* ── owners ── */

@@ -48,7 +48,5 @@ void group_leave(struct map *groups, struct group_member *member)
 
 void groups_fini(struct map *groups)
 {
-    MAP_FOR_EACH_SAFE (struct slot_group, group, groups, node)
-        free(group);
-    map_fini(groups);
+    map_free_entries(groups, offsetof(struct slot_group, node));
 }

@@ -99,9 +99,7 @@ void host_reports_free(struct host_reports *all)
 {
     if (all == NULL)
         return;
-    MAP_FOR_EACH_SAFE (struct report_record, h, &all->records, node)
-        free(h);
-    map_fini(&all->records);
+    map_free_entries(&all->records, offsetof(struct report_record, node));
     kv_fini(&all->raised);
     free(all);
 }

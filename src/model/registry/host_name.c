@@ -357,9 +357,7 @@ void registry_pop_changed_claim(struct registry *r)
 
 void host_claims_fini(struct registry *r)
 {
-    MAP_FOR_EACH_SAFE (struct host_claim, c, &r->hosts.by_invitation, node)
-        free(c);
-    map_fini(&r->hosts.by_invitation);
+    map_free_entries(&r->hosts.by_invitation, offsetof(struct host_claim, node));
     for (enum claim_key key = 0; key < N_CLAIM_KEYS; key++)
         map_fini(&r->hosts.claimed[key]);
 }

@@ -66,9 +66,7 @@ int check_name_conflicts(const struct registry *r, const struct entry *e, const 
 
 void reserved_free(struct map *names)
 {
-    MAP_FOR_EACH_SAFE (struct reserved_name, name, names, node)
-        free(name);
-    map_fini(names);
+    map_free_entries(names, offsetof(struct reserved_name, node));
 }
 
 void reserved_set(struct registry *r, const char *const *names, size_t n)

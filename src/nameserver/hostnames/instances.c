@@ -411,9 +411,7 @@ void host_instances_free(struct host_instances *r)
     r->registry = NULL;
     MAP_FOR_EACH_SAFE (struct host_instance, entry, &r->instances, node)
         remove_entry(r, entry);
-    MAP_FOR_EACH_SAFE (struct author, author, &r->authors, node)
-        free(author);
-    map_fini(&r->authors);
+    map_free_entries(&r->authors, offsetof(struct author, node));
     map_fini(&r->instances);
     map_fini(&r->targets);
     free(r);

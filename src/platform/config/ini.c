@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/must.h"
@@ -53,9 +54,7 @@ void ini_fini(struct ini_file *file)
         section_free(s);
     }
     map_fini(&file->index);
-    for (size_t i = 0; i < file->n_labels; i++)
-        free(file->labels[i]);
-    free(file->labels);
+    array_free_texts(file->labels, file->n_labels);
     free(file->shared_label);
     buf_fini(&file->overridden);
     buf_fini(&file->removed);

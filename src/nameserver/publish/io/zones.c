@@ -164,9 +164,7 @@ void zones_fini(struct zones *n)
 {
     for (size_t i = 0; i < CONFIG_LIST_MAX; i++)
         zone_free(n->zones[i]);
-    for (size_t i = 0; i < n->n_reserved; i++)
-        free(n->reserved[i]);
-    free(n->reserved);
+    array_free_texts(n->reserved, n->n_reserved);
     free(n->clusters);
     memset(n, 0, sizeof(*n));
 }
