@@ -9,6 +9,7 @@
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
 #include "model/registry/store.h"
+#include "model/spec/spec.h"
 
 const struct cli_command *cli_find_command(const char *name)
 {
@@ -184,6 +185,15 @@ void cli_fetch_optional(const struct cli *cli, const char *command, const char *
 {
     struct err e;
     (void)cli_ask(&cli->client, (const char *const[]){command, service}, service != NULL ? 2 : 1, out, &e);
+}
+
+bool cli_lists_label(const struct reply *map, const char *name, const char *label)
+{
+    const struct reply *list = reply_field_list(map, name);
+    for (size_t i = 0; i < list->n; i++)
+        if (label_equal(reply_text(&list->items[i], ""), label))
+            return true;
+    return false;
 }
 
 void cli_connect_as_operator(struct cli *cli)

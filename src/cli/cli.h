@@ -31,6 +31,9 @@ int cli_expect(struct reply *r, enum reply_type type, size_t n);
 /* Frees a reply whose form is wrong, prints an error and returns the exit status. */
 int cli_unexpected_reply(struct reply *r);
 
+/* Returns true if the list field `name` of a map, such as the tags of an instance, has the label. */
+bool cli_lists_label(const struct reply *map, const char *name, const char *label);
+
 /* Prepares a command that needs RIGHT_OPERATOR. If the server refuses that at the default address, switches to its Unix
  * socket, where a member of its group can succeed. */
 void cli_connect_as_operator(struct cli *cli);

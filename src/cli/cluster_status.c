@@ -292,10 +292,7 @@ static void json_warning(void *arg, const char *text)
 
 void cluster_summary_json(const char *info, const struct reply *nodes, struct json *j)
 {
-    json_open(j, "nodes", '[');
-    for (size_t i = 0; i < nodes->n; i++)
-        json_value(j, &nodes->items[i]);
-    json_close(j, ']');
+    json_items(j, "nodes", nodes);
     json_open(j, "members", '[');
     char member[MEMBER_MAX];
     for (unsigned i = 0; read_member(info, i, member); i++)

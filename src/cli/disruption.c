@@ -77,14 +77,6 @@ static bool passes_checks(const struct reply *instance)
     return true;
 }
 
-static bool list_has(const struct reply *list, const char *label)
-{
-    for (size_t i = 0; i < list->n; i++)
-        if (label_equal(reply_text(&list->items[i], ""), label))
-            return true;
-    return false;
-}
-
 bool disruption_is_on_this_host(const struct disruption_scope *scope, const struct reply *instance)
 {
     struct address address;
@@ -284,7 +276,7 @@ static void await_new_probes(struct assessment *a, struct instance_subset target
 static bool is_tag_up(struct instance_subset s, const char *tag)
 {
     for (size_t i = 0; i < s.n; i++)
-        if (is_up(s.items[i]) && list_has(reply_field_list(s.items[i], "tags"), tag))
+        if (is_up(s.items[i]) && cli_lists_label(s.items[i], "tags", tag))
             return true;
     return false;
 }
@@ -292,7 +284,7 @@ static bool is_tag_up(struct instance_subset s, const char *tag)
 static bool is_first_holder(struct instance_subset s, size_t index, const char *tag)
 {
     for (size_t i = 0; i < index; i++)
-        if (list_has(reply_field_list(s.items[i], "check_tags"), tag))
+        if (cli_lists_label(s.items[i], "check_tags", tag))
             return false;
     return true;
 }

@@ -31,9 +31,9 @@ static void write_object(struct json *j, const struct reply *map)
     json_close(j, '}');
 }
 
-static void write_array(struct json *j, const struct reply *list)
+void json_items(struct json *j, const char *key, const struct reply *list)
 {
-    json_open(j, NULL, '[');
+    json_open(j, key, '[');
     for (size_t i = 0; i < list->n; i++)
         json_value(j, &list->items[i]);
     json_close(j, ']');
@@ -59,7 +59,7 @@ void json_value(struct json *j, const struct reply *r)
         if (r->is_map)
             write_object(j, r);
         else
-            write_array(j, r);
+            json_items(j, NULL, r);
         break;
     }
 }

@@ -14,6 +14,8 @@ void json_line_end(struct json *j);
 void json_value(struct json *j, const struct reply *r);
 void json_members(struct json *j, const struct reply *map);   /* adds the fields of a map to an open object */
 void json_value_line(struct buf *out, const struct reply *r); /* writes a value on a line of its own */
+/* Writes a list as a JSON array. `key` is NULL outside an object. */
+void json_items(struct json *j, const char *key, const struct reply *list);
 /* Writes a list as a JSON array with one item per line. */
 void json_list(struct buf *out, const struct reply *list);
 

@@ -16,6 +16,13 @@ static inline void timer_restart(struct ev_loop *loop, ev_timer *timer, double a
     ev_timer_start(loop, timer);
 }
 
+/* Like timer_restart, unless the timer is due earlier. */
+static inline void timer_hasten(struct ev_loop *loop, ev_timer *timer, double within_s)
+{
+    if (!ev_is_active(timer) || ev_timer_remaining(loop, timer) > within_s)
+        timer_restart(loop, timer, within_s);
+}
+
 /* Like timer_restart, but counts from now. The loop's cached time may be stale after a long iteration. */
 static inline void timer_restart_from_now(struct ev_loop *loop, ev_timer *timer, uint64_t after_ms)
 {

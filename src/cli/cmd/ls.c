@@ -189,15 +189,6 @@ static void write_port_names(const struct reply *i, struct buf *out)
     }
 }
 
-static bool has_tag(const struct reply *instance, const char *tag)
-{
-    const struct reply *tags = reply_field_list(instance, "tags");
-    for (size_t k = 0; k < tags->n; k++)
-        if (label_equal(reply_text(&tags->items[k], ""), tag))
-            return true;
-    return false;
-}
-
 /* Returns the status to show for a check; "starting" means that it has no result yet, and "failing" that its latest
  * probes have failed, but not enough of them. A check with a tag is "tagged" or
  * "untagged" instead, because failing is its normal state on a standby. */
@@ -206,7 +197,7 @@ static const char *check_summary(const struct reply *instance, const struct repl
     const char *tag = reply_field_text(check, "tag", "");
     const char *status = reply_field_text(check, "status", "");
     if (tag[0] != '\0')
-        return has_tag(instance, tag) ? "tagged" : "untagged";
+        return cli_lists_label(instance, "tags", tag) ? "tagged" : "untagged";
     if (strcmp(status, "none") == 0)
         return "starting";
     bool is_below_threshold = strcmp(status, "critical") != 0 && reply_field(check, "failure") != NULL;
@@ -228,7 +219,7 @@ static void write_output(const struct reply *instance, const struct reply *check
 static bool any_has_tag(const struct reply *instances, const char *tag)
 {
     for (size_t i = 0; i < instances->n; i++)
-        if (has_tag(&instances->items[i], tag))
+        if (cli_lists_label(&instances->items[i], "tags", tag))
             return true;
     return false;
 }
@@ -594,7 +585,7 @@ static void keep_labelled(struct reply *instances, const char *label)
     size_t n_kept = 0;
     for (size_t i = 0; i < instances->n; i++) {
         struct reply *instance = &instances->items[i];
-        if (label_equal(reply_field_text(instance, "id", ""), label) || has_tag(instance, label))
+        if (label_equal(reply_field_text(instance, "id", ""), label) || cli_lists_label(instance, "tags", label))
             instances->items[n_kept++] = *instance;
         else
             reply_fini(instance);

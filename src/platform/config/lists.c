@@ -57,16 +57,17 @@ int option_list(const struct option *row, const char *value, void *base, option_
     return 0;
 }
 
+/* Returns the address of a list option's element count in `base`. */
+static size_t *option_list_count(const struct option *row, void *base)
+{
+    return (size_t *)(void *)((char *)base + row->count_offset);
+}
+
 int option_list_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     size_t unused;
     size_t *count = row->count_offset != 0 ? option_list_count(row, base) : &unused;
     return option_list(row, value, base, row->type->each, count, e);
-}
-
-size_t *option_list_count(const struct option *row, void *base)
-{
-    return (size_t *)(void *)((char *)base + row->count_offset);
 }
 
 /* ── listeners ── */

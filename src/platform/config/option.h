@@ -137,8 +137,6 @@ int option_network(const char *text, struct config_network *out, struct err *e) 
  * leaves *port unchanged if there is no port. Returns 0 or ERR_BADARG. */
 int option_host(const char *text, size_t *len, uint16_t *port) MUST_CHECK;
 int option_domain_parse(const char *text, struct dns_name *out, struct err *e) MUST_CHECK; /* converts to lower case */
-/* Returns the address of a list option's element count in `base`. */
-size_t *option_list_count(const struct option *row, void *base);
 /* The `clear` callback for an option that owns an array of strings. Frees them and sets the entries to NULL. */
 void option_texts_clear(const struct option *row, void *base);
 extern const struct option_type option_listen, option_networks, option_domains, option_files, option_addresses,

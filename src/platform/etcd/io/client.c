@@ -35,10 +35,7 @@
 
 void etcd_client_schedule(struct etcd_client *c, uint32_t within_ms)
 {
-    double within_s = within_ms / 1e3;
-    if (ev_is_active(&c->dispatch) && ev_timer_remaining(c->loop, &c->dispatch) <= within_s)
-        return;
-    timer_restart(c->loop, &c->dispatch, within_s);
+    timer_hasten(c->loop, &c->dispatch, within_ms / 1e3);
 }
 
 /* Makes `p` the member that serves all calls, and logs this. */

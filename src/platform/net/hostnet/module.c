@@ -28,9 +28,7 @@
 /* Makes the next read happen in `delay_s` seconds, unless one is due earlier. */
 static void schedule_read(struct hostnet_monitor *m, double delay_s)
 {
-    if (ev_is_active(&m->timer) && ev_timer_remaining(m->deps.loop, &m->timer) <= delay_s)
-        return;
-    timer_restart(m->deps.loop, &m->timer, delay_s);
+    timer_hasten(m->deps.loop, &m->timer, delay_s);
 }
 
 static void handle_failure(struct hostnet_monitor *m, int rc)
