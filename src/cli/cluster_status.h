@@ -4,7 +4,6 @@
 #define CLI_CLUSTER_STATUS_H
 
 #include <stdbool.h>
-#include <stddef.h>
 
 #include "base/json.h"
 #include "client/reply.h"

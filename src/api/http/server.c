@@ -1,7 +1,5 @@
 /* Updates the HTTP API's state when the registry changes, and converts registry revisions to the indexes that blocking
  * queries use. */
-#include <string.h>
-
 #include "base/minmax.h"
 #include "api/http/consul/ids.h"
 #include "api/http/http.h"

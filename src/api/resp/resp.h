@@ -10,7 +10,6 @@
 #define API_RESP_RESP_H
 
 #include <stddef.h>
-#include <stdint.h>
 
 #include "base/buf.h"
 #include "base/err.h"

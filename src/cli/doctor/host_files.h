@@ -3,7 +3,6 @@
 #define CLI_DOCTOR_HOST_FILES_H
 
 #include <stdbool.h>
-#include <stddef.h>
 
 /* The outcome of evaluating the `hosts:` line of nsswitch.conf for a name. */
 struct nss_result {

@@ -1,7 +1,6 @@
 /* Checks what a recovery needs: recent backups, a server that still has its address, and a completed restore. */
 #include "cli/doctor/doctor.h"
 
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>

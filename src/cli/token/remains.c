@@ -4,7 +4,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/array.h"
 #include "cli/token/token.h"
 #include "client/cmdline/screen.h"
 #include "model/access/access.h"

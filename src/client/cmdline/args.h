@@ -10,7 +10,6 @@
 #define CLIENT_CMDLINE_ARGS_H
 
 #include <stdbool.h>
-#include <stddef.h>
 
 struct arg_row {
     int key;           /* positive option identifier; 0 terminates the table */

@@ -3,7 +3,6 @@
 #ifndef CONTROL_HEALTH_GROUP_H
 #define CONTROL_HEALTH_GROUP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/list.h"

@@ -3,7 +3,6 @@
 #ifndef CONTROL_HEALTH_RESPONSES_H
 #define CONTROL_HEALTH_RESPONSES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "model/registry/check.h"

@@ -14,7 +14,6 @@
 
 #include "control/servicefile/backup.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/text/cstr.h"

@@ -5,7 +5,6 @@
  * The input is untrusted. An error affects only the key that is being parsed. */
 #include <jansson.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/minmax.h"

@@ -13,7 +13,6 @@
 #ifndef DAEMON_UPGRADE_OLD_PROCESS_H
 #define DAEMON_UPGRADE_OLD_PROCESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

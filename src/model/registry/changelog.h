@@ -8,7 +8,6 @@
 #define MODEL_REGISTRY_CHANGELOG_H
 
 #include <stdbool.h>
-#include <stddef.h>
 #include <stdint.h>
 
 #include "model/registry/registry.h"

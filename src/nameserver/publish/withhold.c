@@ -2,7 +2,6 @@
  * skips the service, and workers give SERVFAIL for its missing names. A release publishes it from the registry. */
 #include "nameserver/publish/private.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/text/cstr.h"

@@ -5,7 +5,6 @@
 #include "nameserver/querylog/ring.h"
 
 #include <netinet/in.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/xalloc.h"

@@ -9,7 +9,6 @@
 
 #include "base/duration.h"
 #include "base/size.h"
-#include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "base/xalloc.h"
 #include "model/spec/spec.h"

@@ -1,7 +1,6 @@
 #include "platform/etcd/options.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/array.h"

@@ -2,7 +2,6 @@
 #ifndef PLATFORM_SYS_SECRET_H
 #define PLATFORM_SYS_SECRET_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/err.h"

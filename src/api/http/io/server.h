@@ -10,7 +10,6 @@
 #ifndef API_HTTP_IO_SERVER_H
 #define API_HTTP_IO_SERVER_H
 
-#include <stddef.h>
 #include <stdint.h>
 
 #include <ev.h>

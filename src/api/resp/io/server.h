@@ -9,7 +9,6 @@
 #define API_RESP_IO_SERVER_H
 
 #include <stdbool.h>
-#include <stddef.h>
 #include <stdint.h>
 
 #include <ev.h>

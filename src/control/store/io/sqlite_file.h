@@ -5,7 +5,6 @@
 #define CONTROL_STORE_IO_SQLITE_FILE_H
 
 #include <stdbool.h>
-#include <stddef.h>
 #include <stdint.h>
 
 #include "base/err.h"

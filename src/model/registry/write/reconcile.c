@@ -6,8 +6,6 @@
  * or removal that is due, and rearms the timer. A probe result and the entry's timer also reconcile it. */
 #include "model/registry/write/reconcile.h"
 
-#include <stdlib.h>
-
 #include "base/must.h"
 #include "model/registry/cluster/proxy.h"
 #include "model/registry/entry.h"

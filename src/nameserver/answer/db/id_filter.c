@@ -5,8 +5,6 @@
  * without tombstones and with at least an eighth of headroom, so the amortised cost of a change is constant. */
 #include "nameserver/answer/db/id_filter.h"
 
-#include <stdlib.h>
-
 #include "base/hash.h"
 #include "base/must.h"
 #include "base/xalloc.h"

@@ -7,7 +7,6 @@
  * parent. */
 #include "nameserver/answer/db/snapshot.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/hash.h"

@@ -8,7 +8,6 @@
  * either the old or the new value of a slot. */
 #include "nameserver/answer/db/table.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/must.h"

@@ -8,7 +8,6 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/array.h"
 #include "platform/net/name_servers.h"
 #include "platform/net/socket_address.h"
 
