@@ -1,7 +1,10 @@
 /* Converts between IP addresses and their reverse DNS names. Only the canonical name of an address is accepted. Leading
  * zeros and partial addresses are rejected. */
+#include "config.h" /* _GNU_SOURCE */
+
 #include "dns/reverse.h"
 
+#include <fnmatch.h>
 #include <stdio.h>
 
 /* The NUL is the root label. */
@@ -10,6 +13,11 @@ static const uint8_t v6_suffix[] = "\3ip6\4arpa";
 
 #define V6_DIGITS       32
 #define DIGIT_LABEL_LEN 2 /* A length byte and a digit. */
+
+bool reverse_is_zone(const char *domain)
+{
+    return fnmatch("*in-addr.arpa", domain, FNM_CASEFOLD) == 0 || fnmatch("*ip6.arpa", domain, FNM_CASEFOLD) == 0;
+}
 
 /* Parses a label of 1 to 3 decimal digits. Returns its size including the length byte, or 0 if it is invalid. */
 static size_t read_octet(const uint8_t *label, uint8_t *out)

@@ -15,6 +15,8 @@ static inline bool reverse_is_arpa(const uint8_t *name, size_t len)
 {
     return len >= sizeof("\4arpa") && memcmp(name + len - sizeof("\4arpa"), "\4arpa", 5) == 0;
 }
+/* Returns whether a domain, as text without a final dot, is in one of the two reverse trees. home.arpa is not. */
+bool reverse_is_zone(const char *domain);
 /* Converts a lower-case wire-format reverse name to an address. Returns its length (4 or 16), or 0 for other names. */
 size_t reverse_parse(const uint8_t *name, size_t len, uint8_t address[REVERSE_ADDRESS_MAX]);
 /* Formats the reverse name of an address of 4 or 16 bytes, without a final dot. Returns `out`. */

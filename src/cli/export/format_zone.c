@@ -17,9 +17,6 @@
  *
  * Instances are grouped by tag or named port. The groups are formed by sorting, so the output does not depend on the
  * order in which the server lists them. */
-#include "config.h" /* _GNU_SOURCE */
-
-#include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,6 +26,7 @@
 #include "base/xalloc.h"
 #include "cli/export/format.h"
 #include "dns/name.h"
+#include "dns/reverse.h"
 #include "dns/srv_weights.h"
 
 #define DEFAULT_NS    "localhost" /* a placeholder that needs no glue record */
@@ -396,17 +394,12 @@ static void drop_hidden(struct format_run *f, size_t start)
     }
 }
 
-static bool is_reverse_zone(const char *domain)
-{
-    return fnmatch("*in-addr.arpa", domain, FNM_CASEFOLD) == 0 || fnmatch("*ip6.arpa", domain, FNM_CASEFOLD) == 0;
-}
-
 /* Writes all records of a service: its own names (in both spellings if it contains '_'), those of its tags and named
  * ports, and those of its instances. */
 static void service(struct format_run *f, const struct catalog_service *s)
 {
     f->n_instances += s->n;
-    if (is_reverse_zone(f->options->domain))
+    if (reverse_is_zone(f->options->domain))
         return;
 
     char lower[FORMAT_TEXT_MAX];

@@ -41,7 +41,8 @@ static void fill_snapshot(struct publisher *p, const struct publish_options *o, 
     for (size_t i = 0; i < o->n_domains; i++) {
         struct snapshot_domain *d = &snap->domains[i];
         d->apex = o->domains[i].apex;
-        d->is_reverse = reverse_is_arpa(d->apex.wire, d->apex.len);
+        char text[DNS_NAME_TEXT_MAX];
+        d->is_reverse = reverse_is_zone(dns_name_text_undotted(d->apex.wire, text));
         d->has_parent = !has_private_tld(&d->apex);
         d->failover = (struct failover_list){.ttl_s = o->ttl_s, .apex_len = d->apex.len};
         memcpy(d->failover.clusters, o->failover, sizeof(o->failover));

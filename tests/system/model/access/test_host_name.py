@@ -54,6 +54,13 @@ def test_name_outlasts_deployments(server, start_agent, tmp_path, start_network)
     assert catalog(s)["app1"] == address and set(catalog(s)) == {"srv", "app1", *nameless}
 
 
+def test_a_domain_below_home_arpa_is_no_reverse_zone(server):
+    s = server(options={"dns.domain": "service.home.arpa"})
+    claim(s, "web", "10.0.0.5")
+    assert s.query_records("app1.node.service.home.arpa") == ["10.0.0.5"]
+    assert reverse(s, "10.0.0.5") == ["app1.node.service.home.arpa."]
+
+
 @pytest.mark.invariant
 @pytest.mark.parametrize("invited", ["host-app1", "host-app1.node"])
 def test_invitation_reserves_the_name(server, tmp_path, invited):
