@@ -233,6 +233,13 @@ check_set_up() { # MANAGER
 
 connects() { timeout 2 "${@:2}" bash -c ": <>/dev/tcp/${1%:*}/${1##*:}" 2>/dev/null; } # ENDPOINT [COMMAND...]
 
+# Lookups do not show its absence, until the local resolver fails too.
+check_relay() {
+    is_active "$relay_unit" ||
+        report warning "$relay_unit is not running, so all lookups will fail whenever the local resolver does" \
+            "See \`sudo journalctl -u $relay_unit -n 20\`, and run \`sudo rollcall resolver enable\` again."
+}
+
 # Prints BRIDGE ADDRESS PORT if a port of this host is open, but not to the container.
 print_if_blocked() { # ENDPOINT CONTAINER_PID
     local source bridge enter=(nsenter --net --target "$2")
@@ -270,6 +277,7 @@ command_check() {
     {
         check_set_up "$manager"
         check_prerequisites "$manager"
+        check_relay
         check_loopback_address
         check_firewall
         check_published_ports

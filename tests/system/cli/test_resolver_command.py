@@ -231,6 +231,18 @@ def test_no_user_can_bind_the_resolvers_address(site, host):
     assert_all_resolve(site)
 
 
+def test_a_relay_that_cannot_start_is_found(site, host):
+    host.run(ENABLE)
+    assert site.complaints() == ""
+    host.run("""mkdir -p /run/systemd/system/rollcall-relay.service.d
+        printf '[Service]\\nExecStartPre=/bin/false\\n' >/run/systemd/system/rollcall-relay.service.d/broken.conf
+        systemctl daemon-reload; systemctl restart rollcall-relay || :""")
+    assert "rollcall-relay.service is not running" in site.complaints()
+
+    host.run(f"rm -r /run/systemd/system/rollcall-relay.service.d; systemctl daemon-reload; {ENABLE}")
+    assert site.complaints() == ""
+
+
 def test_a_user_who_has_bound_the_address_first_is_found(site, host):
     allow_low_ports(site)
     site.start_unit("intruder", f"{INTRUDE} 3600")
