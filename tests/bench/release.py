@@ -30,6 +30,8 @@ FORWARDED_NAMES = 1000
 CHECKED_SHARE = 0.1  # of the instances; by default, the server slows down more than a few thousand checks
 PROBE_SLICES = 8     # A measurement of probes lasts this many times as long as the others.
 LEASE = ("TTL", "24h")
+PROBES = {"HTTP probe": ("http://", CHECKED_SHARE), "TCP probe": ("tcp://", CHECKED_SHARE),
+          "HTTP probe with a body of 150 kB": ("http:///large", CHECKED_SHARE / 10)}
 
 
 class Bench:
@@ -105,12 +107,13 @@ class Bench:
     # ── health checks ──
 
     def start_checks(self, stack, release, kind):
+        check, share = PROBES[kind]
         target = checks.Target(self.args.build)
         stack.callback(target.stop)
         server = self.start(stack, release)
-        count = int(self.count * CHECKED_SHARE)
+        count = max(1, int(self.count * share))
         interval = " interval=100ms" * self.args.quick
-        self.load(server, "target", count, target.port, *LEASE, "CHECK", json.dumps(f"{kind}://{interval}"))
+        self.load(server, "target", count, target.port, *LEASE, "CHECK", json.dumps(check + interval))
         servers.wait_for("the initial health checks", lambda: int(server.info()["state_passing"]) == count)
         return server
 
@@ -127,7 +130,7 @@ class Bench:
             for release, (cpu, probes) in sample().items():
                 cpu_before, probes_before = before[release]
                 cost_us = (cpu - cpu_before) * 1e6 / max(1, probes - probes_before)
-                self.results[f"{kind.upper()} probe, µs"][release].append(cost_us)
+                self.results[f"{kind}, µs"][release].append(cost_us)
 
     def rounds(self, cases):
         order = random.Random(1)
@@ -140,7 +143,7 @@ class Bench:
 
     def run(self):
         probes_s = self.args.pairs * PROBE_SLICES * self.args.seconds + 15
-        self.progress.plan(10 * self.args.pairs + 2 * probes_s)
+        self.progress.plan(10 * self.args.pairs + len(PROBES) * probes_s)
         cases = [self.memory_store, self.sqlite_store, self.http, self.forwarding]
         with contextlib.ExitStack() as stack:
             if tools.find("etcd") is not None:
@@ -149,8 +152,8 @@ class Bench:
                 self.etcd.start()
                 cases.append(self.etcd_store)
             self.rounds(cases)
-        for kind in ("http", "tcp"):
-            self.progress.step(f"both releases, {kind} checks", probes_s)
+        for kind in PROBES:
+            self.progress.step(f"both releases, {kind}", probes_s)
             with contextlib.ExitStack() as stack:
                 self.probes(stack, kind)
 
@@ -166,8 +169,9 @@ def text(bench):
     previous = servers.version(bench.args.baseline)
     return "\n\n".join([
         f"CPU time of the server for each operation, with {bench.count:,} instances, and a tenth of them with etcd or "
-        f"with default checks. Medians with quartiles of {bench.args.pairs} rounds; ratios compare measurements from "
-        "the same round. For authoritative queries, see the [query paths](#query-paths).",
+        f"with default checks, or a hundredth with large bodies. Medians with quartiles of {bench.args.pairs} rounds; "
+        "ratios compare measurements from the same round. "
+        "For authoritative queries, see the [query paths](#query-paths).",
         report.table(("", previous, servers.version(bench.args.build), "ratio"), rows), goals.text()])
 
 

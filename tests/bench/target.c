@@ -1,5 +1,5 @@
 /* Target server for the benchmark of 10,000 HTTP health checks. It listens on all loopback addresses, responds to every
- * request with status 200, and keeps connections open.
+ * request with status 200, and keeps connections open. The path /large has a body of 150 kB, like an exporter's metrics.
  *
  *     target [PORT...]
  *
@@ -20,8 +20,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define EVENTS  256
-#define BACKLOG 4096
+#define EVENTS         256
+#define BACKLOG        4096
+#define LARGE_BODY_LEN 150000
 
 static void die(const char *context)
 {
@@ -59,7 +60,20 @@ static void accept_all(int epoll, int listener)
         die("target: accept");
 }
 
-/* A probe sends one small request at a time, so each read is treated as one request and is not parsed. */
+/* Ends the program unless the socket's buffer takes the whole response, because a rest would never be sent. */
+static void send_large(int fd)
+{
+    static char response[LARGE_BODY_LEN + 64];
+    int len = sprintf(response, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", LARGE_BODY_LEN) + LARGE_BODY_LEN;
+    setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &(int){2 * len}, sizeof(int));
+    ssize_t n = send(fd, response, (size_t)len, MSG_NOSIGNAL);
+    if (n < 0)
+        close(fd);
+    else if (n < len)
+        die("target: short write");
+}
+
+/* A probe sends one small request at a time, so each read is treated as one request and hardly parsed. */
 static void respond(int fd)
 {
     static const char ok[] = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
@@ -70,7 +84,9 @@ static void respond(int fd)
             close(fd);
         return;
     }
-    if (send(fd, ok, sizeof(ok) - 1, MSG_NOSIGNAL) < 0)
+    if (memmem(in, (size_t)n, " /large ", strlen(" /large ")) != NULL)
+        send_large(fd);
+    else if (send(fd, ok, sizeof(ok) - 1, MSG_NOSIGNAL) < 0)
         close(fd);
 }
 
