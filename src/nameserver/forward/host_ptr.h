@@ -12,8 +12,8 @@ bool forward_ptr_is_missing(const struct forward *f, const struct forward_query 
 /* Returns true if the response begins with a PTR record whose target is in a live domain. A server can also return a
  * name from its own upstreams, which may differ from this host's. */
 bool forward_ptr_is_host(const struct forward *f, const struct forward_query *q, const uint8_t *packet, size_t len);
-/* Turns REFUSED into NXDOMAIN if `inflight` asks for the name of a host. That is how a server tells a client that
- * may not use forwarding that no host has the address. */
+/* Turns REFUSED into NXDOMAIN if `inflight` asks for the name of a host. If a client may not use forwarding, a
+ * server's REFUSED means that no host has the address. */
 void forward_ptr_convert_refusal(const struct forward *f, const struct forward_inflight *inflight, uint8_t *packet);
 
 #endif

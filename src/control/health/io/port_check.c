@@ -138,34 +138,32 @@ static enum failure_kind try_endpoint(const struct ip_endpoint *at, int timeout_
     return has_reset ? FAILURE_REFUSED : FAILURE_TIMEOUT;
 }
 
+/* Returns the result of the first endpoint that does not refuse, or FAILURE_REFUSED. */
+static enum failure_kind try_endpoints(const struct ip_endpoint *endpoints, size_t n, int timeout_ms)
+{
+    enum failure_kind kind = FAILURE_REFUSED;
+    for (size_t i = 0; i < n && kind == FAILURE_REFUSED; i++)
+        kind = try_endpoint(&endpoints[i], timeout_ms);
+    return kind;
+}
+
+enum failure_kind port_check_connect(const struct port_check *p, int timeout_ms)
+{
+    return try_endpoints(p->endpoints, p->n_endpoints, timeout_ms);
+}
+
 /* The endpoints of a check that are on this host. */
 struct own_endpoints {
-    const struct ip_endpoint *items[2];
+    struct ip_endpoint items[2];
     size_t n;
 };
 
 static bool has_listener(const struct own_endpoints *own, const struct open_ports *listeners)
 {
     for (size_t i = 0; i < own->n; i++)
-        if (open_ports_include(listeners, own->items[i]))
+        if (open_ports_include(listeners, &own->items[i]))
             return true;
     return false;
-}
-
-static bool are_all_refused(const struct own_endpoints *own)
-{
-    for (size_t i = 0; i < own->n; i++)
-        if (try_endpoint(own->items[i], CONNECT_TIMEOUT_MS) != FAILURE_REFUSED)
-            return false;
-    return true;
-}
-
-enum failure_kind port_check_connect(const struct port_check *p, int timeout_ms)
-{
-    enum failure_kind kind = FAILURE_REFUSED;
-    for (size_t i = 0; i < p->n_endpoints && kind == FAILURE_REFUSED; i++)
-        kind = try_endpoint(&p->endpoints[i], timeout_ms);
-    return kind;
 }
 
 /* ── probing ── */
@@ -227,11 +225,11 @@ static enum port_event judge(struct port_check *p, const struct own_endpoints *o
     if (p->listener == LISTENER_NONE) {
         char endpoint[IP_ENDPOINT_TEXT_MAX];
         snprintf(p->note, sizeof(p->note), "no program has listened on %s yet",
-                 ip_endpoint_text(own->items[0], endpoint));
+                 ip_endpoint_text(&own->items[0], endpoint));
         return ++p->n_misses < WARNING_MISSES ? PORT_UNCHANGED : warn_once(p);
     }
 
-    if (are_all_refused(own))
+    if (try_endpoints(own->items, own->n, CONNECT_TIMEOUT_MS) == FAILURE_REFUSED)
         return apply_result(p, true, REFUSED_NOTE, now_ms);
     return apply_result(p, false, "the port has lost its listener, but does not refuse connections", now_ms);
 }
@@ -256,7 +254,7 @@ enum port_event port_check_probe(struct port_check *p, struct port_scan *scan, u
     struct own_endpoints own = {.n = 0};
     for (size_t i = 0; i < p->n_endpoints; i++)
         if (socket_address_is_own(&p->endpoints[i]))
-            own.items[own.n++] = &p->endpoints[i];
+            own.items[own.n++] = p->endpoints[i];
     if (own.n > 0)
         return judge(p, &own, scan, now_ms);
     p->state = (struct check_state){.status = CHECK_NONE};

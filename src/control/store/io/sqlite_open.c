@@ -292,10 +292,11 @@ static int lock_and_inspect(struct sqlite_database *d, const char *path, struct 
     struct stat st = {0};
     if (!is_new && stat(d->path, &st) != 0)
         return sqlite_path_error(d->path, e);
-    prior->has_content = !is_new && (st.st_size > 0 || prior->has_mark || lacks_lock_file);
+    bool is_unfinished = st.st_size == 0 && !prior->has_mark && !lacks_lock_file;
+    prior->has_content = !is_new && !is_unfinished;
     prior->has_header = st.st_size >= HEADER_SIZE;
 
-    /* If this start fails, the next one must again tell a lost database from an unfinished first start. */
+    /* If this start fails, the next one must again distinguish a lost database from an unfinished first start. */
     if (lacks_lock_file)
         sqlite_lock_write_mark(d->lock_fd, &(struct sqlite_commit_mark){0});
     if (is_new && prior->has_mark) {
