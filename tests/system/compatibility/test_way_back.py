@@ -66,7 +66,9 @@ def test_every_kind_of_record_survives_the_way_back_and_a_second_upgrade(start_s
         states = {service: {row["id"]: row["state"] for row in json.loads(read("ls", service, "--json"))}
                   for service in ("web", "shop", "mail", "idle")}
         records = [sorted(map(json.dumps, backup[part])) for part in ("services", "overrides", "tokens")]
-        hosts = sorted((host["name"], host["version"]) for host in json.loads(read("hosts", "--json")))
+        # 2.2 also lists the agents that have no stored report, and so no state of a resolver.
+        hosts = [(host["name"], host["version"]) for host in json.loads(read("hosts", "--json"))
+                 if host["resolver"] != "unknown"]
         return (records, backup["settings"], states, hosts, sorted(s.query_records(s.name("web"))),
                 "planned" in read("silence"), "queue is stuck" in read("events"))
 

@@ -145,10 +145,10 @@ def assert_invited_host_keeps_its_name(nodes, admin, address, *options):
 
 
 @pytest.mark.invariant
-@pytest.mark.parametrize("claim", CLAIMS, ids=" ".join)
-def test_service_called_node_cannot_take_an_invited_name(server, tmp_path, claim):
+@pytest.mark.parametrize("words", CLAIMS, ids=" ".join)
+def test_service_called_node_cannot_take_an_invited_name(server, tmp_path, words):
     s = server()
-    assert_invited_host_keeps_its_name([s], Admin(s, tmp_path), *claim)
+    assert_invited_host_keeps_its_name([s], Admin(s, tmp_path), *words)
 
 
 @pytest.mark.invariant
@@ -173,19 +173,19 @@ def test_invited_name_stays_free_after_a_reload_and_a_restart(server, tmp_path):
     assert s.dns.rcode(NAME) == "NXDOMAIN"
 
 
-@pytest.mark.parametrize("claim", CLAIMS[:2], ids=" ".join)
+@pytest.mark.parametrize("words", CLAIMS[:2], ids=" ".join)
 @pytest.mark.parametrize("is_present", [True, False])
-def test_exports_leave_the_name_to_the_invited_host(server, tmp_path, claim, is_present):
+def test_exports_leave_the_name_to_the_invited_host(server, tmp_path, words, is_present):
     s = server()
     admin = Admin(s, tmp_path)
     invited = admin.create(s, "host-app1", "write=web")
     if is_present:
         claim(s, "web", "10.0.0.1", invited)
-    s.redis(password=admin.create(s, "monitoring", "write=node")).execute_command("REGISTER", "node", claim[0], 9100,
-                                                                                  *claim[1:])
+    s.redis(password=admin.create(s, "monitoring", "write=node")).execute_command("REGISTER", "node", words[0], 9100,
+                                                                                  *words[1:])
     zone = dns.zone.from_text(admin.cli(s, "export", "-f", "zone").stdout, origin=s.domain, relativize=False)
     [srv] = zone.get_rdataset(f"node.{s.domain}.", "SRV")
-    assert [a.address for a in zone.get_rdataset(srv.target, "A")] == [claim[0]]
+    assert [a.address for a in zone.get_rdataset(srv.target, "A")] == [words[0]]
     assert [a.address for a in zone.get_rdataset(NAME, "A") or []] == s.query_records(NAME)
 
 

@@ -258,7 +258,7 @@ def test_backup_describes_overrides(server):
     text = s.cli("backup", "-").stdout
     expected = [{"service": "gone", "id": "x", "priority": 3}, {"service": "web", "answer": "all"},
                 {"service": "web", "id": "a", "weight": 7, "priority": 2}, {"host": "2001:db8::2", "reason": "disk"},
-                {"host": "db.example.com", "reason": "two\nlines" + "?" * 191}]
+                {"host": "db.example.com", "reason": "two\nlines" + "\uefff" * 191}]
     assert json.loads(text)["overrides"] == expected and [i["id"] for i in json.loads(text)["services"]] == ["a", "b"]
 
     new, other = server(), server()
@@ -266,7 +266,8 @@ def test_backup_describes_overrides(server):
     assert ls(new, "--overrides") == []
     assert "registered 2 instances\n" in new.cli("restore", "-", stdin=text).stdout
     assert "set 5 overrides" in other.cli("import", "-", stdin=text).stdout
-    assert ls(new, "--overrides") == ls(other, "--overrides") == expected
+    assert ls(new, "--overrides") == ls(other, "--overrides") == ls(s, "--overrides")
+    assert json.loads(new.cli("backup", "-").stdout)["overrides"] == expected
 
     # The same registry has lost nothing, so what has changed since the backup stays.
     s.cli("drain", "--host", "2001:db8::2", "--off")
