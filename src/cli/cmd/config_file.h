@@ -1,4 +1,5 @@
-/* Reads the file of `rollcall config apply` and `rollcall config diff`. */
+/* Reads the shared settings that `rollcall config apply` and `diff` send to the server, and replaces the paths of
+ * secret files with the secrets. */
 #ifndef CLI_CMD_CONFIG_FILE_H
 #define CLI_CMD_CONFIG_FILE_H
 

@@ -1,4 +1,5 @@
-/* Checks the set-up of `rollcall resolver enable`. That program has the checks of the host, so that the two agree. */
+/* Checks, for `rollcall doctor`, that the host's local resolver responds and routes the right domains. The checks of
+ * the host's own files are left to `rollcall resolver check`, so that the two commands agree. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/doctor/doctor.h"

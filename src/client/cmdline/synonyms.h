@@ -1,5 +1,5 @@
-/* Suggests the right command or option when a user types the word that another tool has for it. Such words are never
- * accepted. */
+/* Suggests the right option when a user misspells one, or types the word that another tool has for it. Such words are
+ * never accepted. The suggestions for commands use the same rows. */
 #ifndef CLIENT_CMDLINE_SYNONYMS_H
 #define CLIENT_CMDLINE_SYNONYMS_H
 

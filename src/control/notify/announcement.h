@@ -1,5 +1,5 @@
-/* Formats and parses the text in which a cluster node tells the others about its own alerts and its notifiers. With it,
- * any node with a notifier can send any alert.
+/* Shares alerts between cluster nodes, through a text in which each announces its own alerts and its notifiers. With
+ * it, any node with a notifier can send any alert.
  *
  *     notifier ops@5c0f31a7                                          one line for each notifier; see notify_receiver.id
  *     alert 1 registry certificate of node b<TAB>expires at ...      severity, subject and reason of its own alerts

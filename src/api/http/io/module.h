@@ -1,4 +1,4 @@
-/* Serves HTTP and HTTPS on the [http] listeners. */
+/* The daemon's module that starts, reconfigures and stops the HTTP server on the [http] listeners. */
 #ifndef API_HTTP_IO_MODULE_H
 #define API_HTTP_IO_MODULE_H
 

@@ -1,6 +1,6 @@
-/* Defines the snapshot of DNS data from which the worker threads answer queries. It holds the domains, options and name
- * table, and is replaced as a whole when a reload changes any name. Internal header: publish/ writes these structures
- * and answer/ reads them. */
+/* Defines the database from which the worker threads answer DNS queries: its root, its readers and its snapshot. The
+ * snapshot holds the domains, options and name table, and is replaced as a whole when a reload changes any name.
+ * Internal header: publish/ writes these structures and answer/ reads them. */
 #ifndef NAMESERVER_ANSWER_DB_SNAPSHOT_H
 #define NAMESERVER_ANSWER_DB_SNAPSHOT_H
 
