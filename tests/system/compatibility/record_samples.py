@@ -156,4 +156,4 @@ def test_agent(server, start_agent, samples, tmp_path):
     s = server()
     with socket.create_server(("127.0.0.2", 6379)):
         start_agent(s, env={"STATE_DIRECTORY": str(samples / "agent")})
-        wait_until(lambda: s.query_records(s.name("cache")) and len(list(samples.glob("agent/open-ports/*"))) == 2)
+        wait_until(lambda: s.query_records(s.name("cache")) and list(samples.glob("agent/open-ports/*.tcp")))
