@@ -41,7 +41,7 @@ struct agent_lease {
 
     /* For an instance that an earlier agent has left. */
     bool is_container;
-    uint16_t watched_port;             /* That agent has seen a listener there; or 0. */
+    uint64_t watched_endpoint;         /* the hash of the address and port at which it has seen a listener, or 0 */
     uint64_t retain_until_ms;          /* 0 if it is not to be renewed */
     char address[IP_ADDRESS_TEXT_MAX]; /* where it is probed before each renewal */
     char port[sizeof("65535")];
@@ -131,8 +131,10 @@ static void adopt(struct leases *l, const struct reply *listed)
     const struct reply *checks = reply_field_list(listed, "checks");
     if (!is_starting || checks->n != 1)
         assume_results(a);
-    if (checks->n == 1 && check_is_of_port(reply_field_text(&checks->items[0], "check", "")))
-        a->watched_port = (uint16_t)reply_field_number(listed, "port", 0);
+    if (checks->n > 0 && check_is_of_port(reply_field_text(&checks->items[0], "check", ""))) {
+        uint64_t port = (uint64_t)reply_field_number(listed, "port", 0);
+        a->watched_endpoint = hash_text(reply_field_text(listed, "address", ""), port);
+    }
 
     a->is_container = ascii_has_prefix(source, SOURCE_CONTAINER);
     if (a->is_container && !a->is_suspect)
@@ -297,8 +299,9 @@ static uint64_t hash_reports(const struct manifest_item *item)
  * have what an earlier agent has seen, and a dead daemon must not return to DNS for that reason. */
 static void start_port_check(const struct leases *l, struct agent_lease *a)
 {
+    char address[ADDRESS_TEXT_MAX];
     a->lease.port = port_check_define(&a->port_check, a->spec, l->state_path) ? &a->port_check : NULL;
-    if (a->lease.port != NULL && a->spec->port == a->watched_port)
+    if (a->lease.port != NULL && hash_text(spec_address(a->spec, address), a->spec->port) == a->watched_endpoint)
         port_check_assume_listener(a->lease.port);
 }
 

@@ -450,7 +450,8 @@ static void refuse_to_join(struct local_node *n)
     log_event(LOG_LEVEL_ERROR, "node_too_old", "node", cluster_unsupported_node(n->cluster), "reason",
               "this release cannot join a cluster with a node older than " FEATURE_RELEASE_OLDEST, "remedy",
               "upgrade all nodes to " FEATURE_RELEASE_OLDEST " first; if that node is gone for good, "
-              "run `sudo rollcall cluster remove` or `rollcall forget` for it, and wait for [etcd] node_grace",
+              "run `sudo rollcall cluster remove` or `rollcall forget` for it, and wait for [etcd] node_grace "
+              "before you try again",
               NULL);
     n->deps.daemon.shut_down(n->deps.daemon.arg, STOP_FAILED);
 }

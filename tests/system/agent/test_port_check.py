@@ -127,7 +127,10 @@ def test_a_port_is_remembered_by_its_address_and_number_alone(server, start_agen
     define("passing", tags=["moved"], port=free_port())
 
 
-def test_a_restarted_agent_learns_from_the_server_that_a_port_was_open(server, start_agent, files, state):
+@pytest.mark.parametrize("change, is_silent, expected", [(None, False, "critical"), (None, True, "critical"),
+                                                         ("port", False, "passing"), ("address", False, "passing")])
+def test_a_restarted_agent_learns_from_the_server_that_a_port_was_open(server, start_agent, files, state, change,
+                                                                       is_silent, expected):
     s = server()
     with daemon(A) as sock:
         web = service(A, port_of(sock), id="a")
@@ -136,17 +139,15 @@ def test_a_restarted_agent_learns_from_the_server_that_a_port_was_open(server, s
         wait_checked(s)
     wait_states(s, "web", "critical")
 
-    def restart(**changes):
-        agent.stop(signal.SIGTERM)
-        put(files, "web.json", {**web, **changes})
-        successor = start_agent(s, env=state)
-        wait_until(lambda: [i["tags"] for i in listed(s, "web")] == [changes["tags"]])
-        return successor
-
-    agent = restart(tags=["v2"])
-    assert [i["state"] for i in listed(s, "web")] == ["critical"]
-    restart(tags=["moved"], port=free_port())
-    wait_states(s, "web", "passing")
+    agent.stop(signal.SIGTERM)
+    if is_silent:
+        wait_until(lambda: len(checks(s)) == 2, what="the server probes the port itself")
+    if change:
+        web[change] = free_port() if change == "port" else B
+    put(files, "web.json", {**web, "tags": ["v2"]})
+    start_agent(s, env=state)
+    wait_until(lambda: [(i["state"], i["tags"]) for i in listed(s, "web")] == [(expected, ["v2"])])
+    assert bool(checks(s)) == (expected == "critical")
 
 
 def test_an_agent_without_a_state_directory_remembers_a_port_while_it_runs(server, start_agent, files):
