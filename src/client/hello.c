@@ -7,7 +7,7 @@
 #include "api/resp/version.h"
 #include "model/spec/feature.h"
 
-/* A low level alone does not tell, because it is that of the cluster, and a node of 2.2 understates it while it starts. */
+/* A low level is no proof, because it is that of the cluster, and a node of 2.2 understates it while it starts. */
 static bool is_too_old(const struct reply *hello)
 {
     if (reply_field_number(hello, "feature_level", 0) >= FEATURE_LEVEL_OLDEST)

@@ -1,5 +1,5 @@
 /* Target server for the benchmark of 10,000 HTTP health checks. It listens on all loopback addresses, responds to every
- * request with status 200, and keeps connections open. The path /large has a body of 150 kB, like an exporter's metrics.
+ * request with status 200, and keeps connections open. The path /large has a body of 150 kB.
  *
  *     target [PORT...]
  *

@@ -308,8 +308,8 @@ static void redis_client_commands_are_supported(void **state)
            "*2\r\n$4\r\nsave\r\n$0\r\n\r\n*2\r\n$10\r\nappendonly\r\n$2\r\nno\r\n*0\r\n");
     expect("COMMAND INFO renew nosuch\n", "*2\r\n*6\r\n$5\r\nrenew\r\n:-3\r\n*1\r\n+fast\r\n:0\r\n:0\r\n:0\r\n$-1\r\n");
     expect("COMMAND DOCS drain\n",
-           "*2\r\n$5\r\ndrain\r\n*6\r\n$7\r\nsummary\r\n$84\r\nremoves an instance from DNS responses; returns the "
-           "seconds until it is safe to stop\r\n$5\r\nsince\r\n$5\r\n1.0.0\r\n$5\r\ngroup\r\n$7\r\ngeneric\r\n");
+           "*2\r\n$5\r\ndrain\r\n*4\r\n$7\r\nsummary\r\n$84\r\nremoves an instance from DNS responses; returns the "
+           "seconds until it is safe to stop\r\n$5\r\ngroup\r\n$7\r\ngeneric\r\n");
     expect_start("COMMAND COUNT\n", ":");
     expect_start("COMMAND\n", "*");
     expect_start("COMMAND LIST\n", "*");
