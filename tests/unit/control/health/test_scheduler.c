@@ -166,6 +166,16 @@ static uint64_t wait_due(uint64_t limit_ms, uint64_t *probe)
 
 /* ── tests ── */
 
+/* An immediate retry would keep the control thread busy for as long as a name has no address. */
+static void postponed_probe_is_offered_again_after_a_pause(void **state)
+{
+    uint64_t probe;
+    start(10);
+    put("a", "tcp:// interval=1h");
+    health_postpone(f.health, must_start(), f.now_ms);
+    assert_in_range(wait_due(10000, &probe), 100, 10000);
+}
+
 static void first_probe_is_due_immediately(void **state)
 {
     start(10);
@@ -1002,6 +1012,7 @@ static void costly_target_gets_fewer_early_probes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        TEST(postponed_probe_is_offered_again_after_a_pause),
         TEST(first_probe_is_due_immediately),
         TEST(result_becomes_an_event),
         TEST(ttl_checks_are_not_probed),
