@@ -382,12 +382,12 @@ static int send_heartbeat(struct lease_client *c, const char *holder, struct err
     if (rc != 0)
         return rc;
 
-    if (reply.n == 2) { /* Otherwise it is an error, which the next renewal gets too. */
-        int64_t interval_ms = reply.items[0].number;
-        if (interval_ms > 0)
-            c->heartbeat_ms = sent_ms + (uint64_t)interval_ms;
+    bool has_load = reply.n == 2; /* A heartbeat that ends a former machine's drain gets only the interval. */
+    int64_t interval_ms = has_load ? reply.items[0].number : reply.number;
+    if (has_load)
         c->client.is_overloaded = reply.items[1].number != 0;
-    }
+    if (interval_ms > 0)
+        c->heartbeat_ms = sent_ms + (uint64_t)interval_ms;
     reply_fini(&reply);
     return 0;
 }

@@ -169,6 +169,15 @@ static void pipelines_are_long_but_within_the_limit(void **state)
 
 /* ── time ── */
 
+/* That is the reply to a heartbeat which has ended the drain of a former machine. */
+static void plain_interval_schedules_the_next_heartbeat(void **state)
+{
+    register_lease();
+    net_reply("HEARTBEAT", ":1");
+    assert_int_equal(lease_client_tend(&f.client, &f.e), 0);
+    assert_true(lease_client_next_ms(&f.client) == fake_now_ms + 1);
+}
+
 static void shortest_lease_sets_the_interval_from_the_start_of_the_round(void **state)
 {
     assert_sends(step(), "");
@@ -519,6 +528,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(failures_precede_the_renewal_and_each_reply_has_an_outcome, set_up, tear_down),
         cmocka_unit_test_setup_teardown(removal_comes_after_registrations_and_drains, set_up, tear_down),
         cmocka_unit_test_setup_teardown(pipelines_are_long_but_within_the_limit, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(plain_interval_schedules_the_next_heartbeat, set_up, tear_down),
         cmocka_unit_test_setup_teardown(shortest_lease_sets_the_interval_from_the_start_of_the_round, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(backoff_grows_but_stays_within_the_interval, set_up, tear_down),
