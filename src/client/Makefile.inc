@@ -32,7 +32,9 @@ libclient_a_SOURCES = \
 	src/client/settings.c \
 	src/client/settings.h \
 	src/client/spec_request.c \
-	src/client/spec_request.h
+	src/client/spec_request.h \
+	src/client/token_file.c \
+	src/client/token_file.h
 
 # The server also uses this. It is listed here because a build without the server omits the rest of its directory.
 noinst_LIBRARIES += libport_check.a

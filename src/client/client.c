@@ -9,7 +9,6 @@
 #include "client/client.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -20,13 +19,11 @@
 #include <string.h>
 #include <strings.h>
 #include <sys/socket.h>
-#include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
 
 #include "base/hash.h"
 #include "base/io/clock.h"
-#include "base/io/file.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
@@ -34,14 +31,15 @@
 #include "base/xalloc.h"
 #include "client/hello.h"
 #include "client/own_server.h"
+#include "client/token_file.h"
 #include "model/spec/spec.h"
 #include "platform/net/socket_address.h"
+#include "platform/net/sockopt.h"
 #include "platform/net/tls.h"
 
 #define SERVER_MAX     (NI_MAXHOST + 16)
 #define ROUTE_PROBE_MS 100  /* What a dead server costs client_choose_server. */
 #define NEAR_US        5000 /* Round trips within a region differ by less. */
-#define PIPE_WAIT_MS   1000 /* for another token, after the server has rejected that of a pipe */
 
 /* ── waiting ── */
 
@@ -215,7 +213,6 @@ static int attempt_continue(struct attempt *a, struct tls *tls, struct err *e)
     if (a->tls != NULL)
         return attempt_handshake(a, e);
 
-    const int one = 1;
     int failure = 0;
     socklen_t size = sizeof(failure);
     (void)getsockopt(a->socket->fd, SOL_SOCKET, SO_ERROR, &failure, &size);
@@ -226,7 +223,7 @@ static int attempt_continue(struct attempt *a, struct tls *tls, struct err *e)
     if (a->checks_listener && a->address != NULL && own_server_check_listener(a->address, e) != 0)
         return ERR_IO; /* The listener has changed since the first check. */
 
-    (void)setsockopt(a->socket->fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
+    (void)sockopt_set(a->socket->fd, IPPROTO_TCP, TCP_NODELAY, 1);
     if (tls == NULL || a->to.host[0] == '\0')
         return 0;
     if (tls_open(tls, a->socket->fd, a->to.host, &a->tls) != 0)
@@ -351,14 +348,6 @@ void client_init(struct client *c, const struct client_options *options)
     c->wait = (struct client_wait){.deadline_ms = UINT64_MAX, .interrupt_fd = -1};
 }
 
-/* While `is_on`, closing the socket discards what the server has not received, even if this process is killed. The
- * kernel would otherwise retransmit it for minutes, and an old REPORT could follow a newer one. */
-static void set_reset_on_close(int fd, bool is_on)
-{
-    const struct linger linger = {.l_onoff = is_on};
-    (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger));
-}
-
 /* Closes the connection with a reset, which also tells a stalled server that nobody awaits its replies. */
 static void abandon(struct client *c)
 {
@@ -375,17 +364,16 @@ static void abandon(struct client *c)
 void client_close(struct client *c)
 {
     if (c->fd >= 0)
-        set_reset_on_close(c->fd, false);
+        sockopt_reset_on_close(c->fd, false);
     abandon(c);
 }
 
 void client_watch_host(const struct client *c, uint32_t limit_ms)
 {
-    const int one = 1;
-    (void)setsockopt(c->fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof(one));
-    (void)setsockopt(c->fd, IPPROTO_TCP, TCP_KEEPIDLE, &one, sizeof(one));
-    (void)setsockopt(c->fd, IPPROTO_TCP, TCP_KEEPINTVL, &one, sizeof(one));
-    (void)setsockopt(c->fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &limit_ms, sizeof(limit_ms));
+    (void)sockopt_set(c->fd, SOL_SOCKET, SO_KEEPALIVE, 1);
+    (void)sockopt_set(c->fd, IPPROTO_TCP, TCP_KEEPIDLE, 1);
+    (void)sockopt_set(c->fd, IPPROTO_TCP, TCP_KEEPINTVL, 1);
+    (void)sockopt_set(c->fd, IPPROTO_TCP, TCP_USER_TIMEOUT, (int)limit_ms);
 }
 
 size_t client_server_count(const struct client *c)
@@ -399,38 +387,6 @@ void client_failover(struct client *c)
     c->server_index = (c->server_index + 1) % client_server_count(c);
 }
 
-/* Reads the first line of the token file, without its line ending. A pipe yields it only once, so that of a pipe is
- * kept in o->piped_token. Returns 0, or ERR_BADARG if the file is unreadable or empty. */
-static int password_read(const struct client_options *o, char out[CLIENT_TOKEN_MAX], struct err *e)
-{
-    struct stat st;
-    bool is_regular = stat(o->password_file, &st) == 0 && S_ISREG(st.st_mode);
-    if (!is_regular && !cstr_is_empty(o->piped_token)) {
-        strcpy(out, o->piped_token);
-        return 0;
-    }
-
-    ssize_t len = file_read_line(o->password_file, out, CLIENT_TOKEN_MAX);
-    if (len <= 0)
-        return err_set(e, ERR_BADARG, "cannot read the token file %s: %s", o->password_file,
-                       len < 0 ? strerror(errno) : "its first line is empty");
-    if (o->piped_token != NULL)
-        strcpy(o->piped_token, is_regular ? "" : out);
-    return 0;
-}
-
-/* Replaces o->piped_token if a writer offers another one. Waiting for a writer could take forever. */
-static void replace_piped_token(const struct client_options *o)
-{
-    char line[CLIENT_TOKEN_MAX] = "";
-    struct pollfd fifo = {.fd = open(o->password_file, O_RDONLY | O_NONBLOCK | O_CLOEXEC), .events = POLLIN};
-    if (fifo.fd < 0)
-        return;
-    if (poll(&fifo, 1, PIPE_WAIT_MS) == 1 && read(fifo.fd, line, sizeof(line) - 1) > 0)
-        cstr_from_bytes(o->piped_token, line, strcspn(line, "\r\n"));
-    close(fifo.fd);
-}
-
 /* Sends AUTH with the password from the file `path`. Returns 0, ERR_UNAVAILABLE from a node that has not loaded its
  * tokens, ERR_NOAUTH for any other error reply, or the error of reading the file or of the request. */
 static int authenticate(struct client *c, const char *path, struct err *e)
@@ -440,7 +396,7 @@ static int authenticate(struct client *c, const char *path, struct err *e)
     if (!own_server_may_send_token(c->fd, path))
         return err_set(e, ERR_NOAUTH,
                        "%s is only for the Unix socket; add that to [registry] listen, or use another token", path);
-    int rc = password_read(c->options, password, e);
+    int rc = token_file_read(c->options, password, e);
     if (rc == 0)
         rc = client_call(c, (const char *const[]){"AUTH", password}, 2, &r, e);
     if (rc != 0)
@@ -450,7 +406,7 @@ static int authenticate(struct client *c, const char *path, struct err *e)
         rc = err_set(e, reply_is_unavailable(&r) ? ERR_UNAVAILABLE : ERR_NOAUTH, "%s (token file %s)", r.text, path);
     reply_fini(&r);
     if (rc == ERR_NOAUTH && !cstr_is_empty(c->options->piped_token))
-        replace_piped_token(c->options);
+        token_file_reread_pipe(c->options);
     return rc;
 }
 
@@ -596,7 +552,9 @@ int client_open_transport(struct client *c, struct err *e)
     if (rc != 0)
         return err_set(e, rc, "cannot reach rollcalld at %s: %s", c->options->server, cause.text);
 
-    set_reset_on_close(c->fd, true);
+    /* If this process is killed, the kernel would otherwise retransmit for minutes, and an old REPORT could follow a
+     * newer one. */
+    sockopt_reset_on_close(c->fd, true);
     reply_source_init(&c->source, source_read, c);
     return 0;
 }

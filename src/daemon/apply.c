@@ -127,7 +127,7 @@ static int apply_registry(struct server *s, const struct inputs *in)
     int rc = registry_configure(s->registry, &options, &c->dns.policy, sections, c->n_services, t->now_ms, &x);
     if (rc == 0) {
         core_effects(s->core, &x, t);
-        registry_reserve(s->registry, (const char *const *)in->names.reserved, in->names.n_reserved, t->now_ms, &x);
+        registry_reserve(s->registry, (const char *const *)in->names.reserved, in->names.n_reserved, &x);
         core_effects(s->core, &x, t);
     }
     effects_fini(&x);

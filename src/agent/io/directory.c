@@ -183,14 +183,6 @@ static int verify_port_options(const char *name, const struct service_file *cont
     return 0;
 }
 
-static void log_warnings(struct buf *warnings)
-{
-    char *rest = NULL;
-    buf_putc(warnings, '\0');
-    for (char *line = strtok_r((char *)warnings->data, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
-        log_event(LOG_LEVEL_WARN, "service_file", "text", line, NULL);
-}
-
 static struct service_file_options options_for(const struct directory *d, const char *name)
 {
     return (struct service_file_options){.label = name,
@@ -248,7 +240,7 @@ static int load(struct directory *d, struct agent_file *file, const char *dir, c
         rc = verify_commands(d, dir, f, &content, e);
     if (rc == 0) {
         set_refused(file, (struct service_file){.n = 0});
-        log_warnings(&warnings);
+        services_log_warnings(&warnings);
         if (d->options.is_dry_run && content.parts.has_commands)
             log_event(LOG_LEVEL_INFO, "script_user", "file", f->name, "user", d->options.script_user, "advice",
                       "try the file's scripts as this user; [agent] script_user selects another", NULL);
@@ -404,7 +396,7 @@ static void apply_all(struct directory *d)
     size_t n = d->found.len / sizeof(struct service_file *);
     struct buf warnings = {0};
     service_files_merge(found, n, &o, &(struct merge_sink){.warnings = &warnings, .changed = on_merged});
-    log_warnings(&warnings);
+    services_log_warnings(&warnings);
     buf_fini(&warnings);
     d->n_left = 0;
     d->has_invalid_file = false;

@@ -41,7 +41,7 @@ struct agent_lease {
 
     /* For an instance that an earlier agent has left. */
     bool is_container;
-    uint64_t watched_endpoint;         /* the hash of the address and port at which it has seen a listener, or 0 */
+    uint64_t watched_endpoint;         /* the endpoint_hash of where it has seen a listener, or 0 */
     uint64_t retain_until_ms;          /* 0 if it is not to be renewed */
     char address[IP_ADDRESS_TEXT_MAX]; /* where it is probed before each renewal */
     char port[sizeof("65535")];
@@ -109,6 +109,11 @@ static void assume_results(struct agent_lease *a)
     memset(a->has_result, true, sizeof(a->has_result));
 }
 
+static uint64_t endpoint_hash(const char *address, uint16_t port)
+{
+    return hash_text(address, port);
+}
+
 static void adopt(struct leases *l, const struct reply *listed)
 {
     const char *service = reply_field_text(listed, "service", "");
@@ -132,8 +137,8 @@ static void adopt(struct leases *l, const struct reply *listed)
     if (!is_starting || checks->n != 1)
         assume_results(a);
     if (checks->n > 0 && check_is_of_port(reply_field_text(&checks->items[0], "check", ""))) {
-        uint64_t port = (uint64_t)reply_field_number(listed, "port", 0);
-        a->watched_endpoint = hash_text(reply_field_text(listed, "address", ""), port);
+        uint16_t port = (uint16_t)reply_field_number(listed, "port", 0);
+        a->watched_endpoint = endpoint_hash(reply_field_text(listed, "address", ""), port);
     }
 
     a->is_container = ascii_has_prefix(source, SOURCE_CONTAINER);
@@ -301,7 +306,7 @@ static void start_port_check(const struct leases *l, struct agent_lease *a)
 {
     char address[ADDRESS_TEXT_MAX];
     a->lease.port = port_check_define(&a->port_check, a->spec, l->state_path) ? &a->port_check : NULL;
-    if (a->lease.port != NULL && hash_text(spec_address(a->spec, address), a->spec->port) == a->watched_endpoint)
+    if (a->lease.port != NULL && endpoint_hash(spec_address(a->spec, address), a->spec->port) == a->watched_endpoint)
         port_check_assume_listener(a->lease.port);
 }
 

@@ -120,3 +120,8 @@ int file_replace(const char *path, const void *data, size_t len, mode_t mode, en
     errno = error;
     return ERR_IO;
 }
+
+int file_compare_names(const struct dirent **a, const struct dirent **b)
+{
+    return strcmp((*a)->d_name, (*b)->d_name);
+}

@@ -2,6 +2,7 @@
 #ifndef BASE_IO_FILE_H
 #define BASE_IO_FILE_H
 
+#include <dirent.h>
 #include <sys/types.h>
 
 #include "base/buf.h"
@@ -16,6 +17,9 @@ int file_read_fd(int fd, struct buf *out) MUST_CHECK;
 ssize_t file_read_start(const char *path, int flags, char *out, size_t cap);
 /* Like file_read_start, for the first line without its ending. It does not wait for the end of a pipe. */
 ssize_t file_read_line(const char *path, char *out, size_t cap);
+
+/* Orders the entries of scandir. Unlike alphasort, it does not depend on the locale. */
+int file_compare_names(const struct dirent **a, const struct dirent **b);
 
 enum file_sync {
     FILE_NO_SYNC, /* Does not wait for the disk. After a power failure, the file may be empty. */

@@ -35,7 +35,7 @@ static int start_connect(int fd, const struct ip_endpoint *at)
 static int start_ack(const struct ip_endpoint *at)
 {
     int fd = open_socket(at);
-    sockopt_reset_on_close(fd); /* Closing would otherwise repeat a FIN for minutes. */
+    sockopt_reset_on_close(fd, true); /* Closing would otherwise repeat a FIN for minutes. */
     sockopt_set(fd, IPPROTO_TCP, TCP_REPAIR, 1);
     fd = start_connect(fd, at);
     sockopt_set(fd, IPPROTO_TCP, TCP_REPAIR, 0);

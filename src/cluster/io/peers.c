@@ -212,7 +212,7 @@ static void disconnect(struct peer *peer)
     ev_io_stop(peer->peers->options.loop, &peer->io);
     tls_close(peer->tls);
     peer->tls = NULL;
-    sockopt_reset_on_close(peer->io.fd); /* A REPORT that has failed must not be retransmitted later. */
+    sockopt_reset_on_close(peer->io.fd, true); /* A REPORT that has failed must not be retransmitted later. */
     close(peer->io.fd);
     buf_fini(&peer->in);
     buf_fini(&peer->out);

@@ -175,16 +175,11 @@ static enum alert_kind kind_of_removal(const struct registry_change *x)
 static void describe_crash(const struct instance_spec *spec, uint32_t n_crashes, char out[REASON_MAX])
 {
     const char *source = attribute_text(spec, ATTRIBUTE_SOURCE);
-    const char *origin = "";
-    const char *separator = "";
-    if (source != NULL) {
-        origin = source;
-        separator = ", ";
-    }
+    const char *separator = source != NULL ? ", " : "";
     if (n_crashes < CRASH_LOOP_CRASHES)
-        snprintf(out, REASON_MAX, "%s", origin);
+        snprintf(out, REASON_MAX, "%s", cstr_or_empty(source));
     else
-        snprintf(out, REASON_MAX, "%s%s%" PRIu32 " times in a row", origin, separator, n_crashes);
+        snprintf(out, REASON_MAX, "%s%s%" PRIu32 " times in a row", cstr_or_empty(source), separator, n_crashes);
 }
 
 /* Records a crash. An instance with a new ID continues the count of its predecessor and, if that is still active, its

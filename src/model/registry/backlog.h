@@ -1,6 +1,6 @@
 /* Keeps clients from losing their registrations while the server is too busy to read their renewals.
  *
- * A server that is behind with its clients cannot tell a silent one from one that is waiting for it. Such a *backlog*
+ * A server that is behind cannot distinguish a silent client from one that is waiting for it. Such a *backlog*
  * therefore counts like the end of a pause, for a limited time. See "Backlogs" in docs/design/registry.md.
  *
  * Times are on the lease clock. */

@@ -198,9 +198,8 @@ int registry_configure(struct registry *r, const struct registry_options *o, con
 
 /* ── names reserved by zone file records ── */
 
-void registry_reserve(struct registry *r, const char *const *names, size_t n, uint64_t now_ms, struct effects *out)
+void registry_reserve(struct registry *r, const char *const *names, size_t n, struct effects *out)
 {
-    (void)now_ms;
     registry_free_dead(r);
     uint64_t digest = 0;
     for (size_t i = 0; i < n; i++)

@@ -20,7 +20,7 @@ void tune_connection(int fd)
 void hide_connection(int fd)
 {
     sockopt_set(fd, IPPROTO_TCP, TCP_QUICKACK, 0);
-    sockopt_reset_on_close(fd);
+    sockopt_reset_on_close(fd, true);
 }
 
 /* The error queue could tell the same, but IP_RECVERR also makes a stray ICMP error end an established connection. */

@@ -15,10 +15,10 @@ static inline int sockopt_set(int fd, int level, int name, int value)
     return setsockopt(fd, level, name, &value, sizeof(value));
 }
 
-/* Makes closing the socket send a reset, and discard what the peer has not received. */
-static inline void sockopt_reset_on_close(int fd)
+/* While `is_on`, closing the socket sends a reset, and discards what the peer has not received. */
+static inline void sockopt_reset_on_close(int fd, bool is_on)
 {
-    const struct linger reset = {.l_onoff = 1};
+    const struct linger reset = {.l_onoff = is_on};
     (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
 }
 

@@ -131,7 +131,7 @@ static void configure_registry(struct server *s, const struct config *c, const s
          0);
     core_effects(s->core, &x, s->time);
     const char *const *reserved = (const char *const *)zones->reserved;
-    registry_reserve(s->registry, reserved, zones->n_reserved, s->time->now_ms, &x);
+    registry_reserve(s->registry, reserved, zones->n_reserved, &x);
     core_effects(s->core, &x, s->time);
     effects_fini(&x);
     free(sections);

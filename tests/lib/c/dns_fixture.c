@@ -174,7 +174,7 @@ void dns_fixture_policy(struct dns_fixture *s, const struct service_policy *defa
 
 void dns_fixture_reserve(struct dns_fixture *s, const char *const *names, size_t n)
 {
-    registry_reserve(s->registry, names, n, s->now_ms, &s->effects);
+    registry_reserve(s->registry, names, n, &s->effects);
     apply_and_commit(s);
 }
 

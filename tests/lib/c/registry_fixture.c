@@ -492,7 +492,7 @@ static void do_options(struct registry_fixture *w, const struct words *a)
 
 static void do_reserve(struct registry_fixture *w, const struct words *a)
 {
-    registry_reserve(w->registry, (const char *const *)a->at + 1, a->n - 1, w->now_ms, &w->effects);
+    registry_reserve(w->registry, (const char *const *)a->at + 1, a->n - 1, &w->effects);
     script_flush_effects(w);
 }
 

@@ -15,7 +15,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/array.h"
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/text/cstr.h"
@@ -83,15 +82,6 @@ static void log_file(const char *status, const char *name, size_t n)
     log_event(LOG_LEVEL_INFO, "service_file", "file", name, "status", status, "instances", LOG_NUM(n), NULL);
 }
 
-/* Logs each line of `warnings`, modifying the buffer in the process. */
-static void log_warnings(struct buf *warnings)
-{
-    char *rest = NULL;
-    buf_putc(warnings, '\0');
-    for (char *line = strtok_r((char *)warnings->data, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
-        log_event(LOG_LEVEL_WARN, "service_file", "text", line, NULL);
-}
-
 /* ── one file ── */
 
 /* Files are parsed on behalf of an administrator. An instance without an address gets this host's default address. */
@@ -144,7 +134,7 @@ static void load_file(struct services *v, const struct services_file *f)
             log_file("loaded", name, static_set_n_defined(v->set, name));
         else if (!is_new && !is_unchanged)
             log_file("changed", name, static_set_n_defined(v->set, name));
-        log_warnings(&warnings);
+        services_log_warnings(&warnings);
     } else {
         services_file_conceal(f, &e);
         report_file_error(v, name, e.text);
@@ -214,7 +204,7 @@ static void merge_files(struct services *v)
     const struct service_file_options o = options_for(v, NULL);
     struct buf warnings = {0};
     static_set_merge(v->set, &o, &(struct merge_sink){.arg = v, .warnings = &warnings, .changed = on_merged});
-    log_warnings(&warnings);
+    services_log_warnings(&warnings);
     buf_fini(&warnings);
 }
 
@@ -607,7 +597,7 @@ int services_check(const struct config *c, const struct zones *names, void (*rep
         v.deps.default_address = c->registry.services_address;
     init_set(&v);
     v.deps.registry = registry_new(&c->registry.options, &c->dns.policy, 0, 0, 0);
-    registry_reserve(v.deps.registry, (const char *const *)names->reserved, names->n_reserved, 0, &v.effects);
+    registry_reserve(v.deps.registry, (const char *const *)names->reserved, names->n_reserved, &v.effects);
     log_set_level(LOG_LEVEL_WARN); /* suppress the info messages about valid files */
     begin_scan(&v, true, false);
     stop(&v);

@@ -29,6 +29,7 @@
 #include "base/io/file.h"
 #include "base/io/timer.h"
 #include "base/list.h"
+#include "base/log.h"
 #include "base/xalloc.h"
 #include "control/servicefile/file.h"
 
@@ -59,11 +60,6 @@ static int is_service_file(const struct dirent *d)
         if (strcasecmp(extension, extensions[i]) == 0)
             return true;
     return false;
-}
-
-static int compare_names(const struct dirent **a, const struct dirent **b)
-{
-    return strcmp((*a)->d_name, (*b)->d_name);
 }
 
 /* Reads a file up to the buffer's limit. Rejects non-regular files, such as FIFOs, which could block. */
@@ -117,6 +113,14 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
     return rc;
 }
 
+void services_log_warnings(struct buf *warnings)
+{
+    char *rest = NULL;
+    buf_putc(warnings, '\0');
+    for (char *line = strtok_r((char *)warnings->data, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
+        log_event(LOG_LEVEL_WARN, "service_file", "text", line, NULL);
+}
+
 void services_file_conceal(const struct services_file *f, struct err *e)
 {
     static const char *const keys[] = {"\"service\"", "\"services\"", "\"check\"", "\"checks\""};
@@ -132,13 +136,13 @@ void services_file_conceal(const struct services_file *f, struct err *e)
 #ifdef HAVE_SCANDIRAT
 static int list_files(int dir, const char *path, struct dirent ***names)
 {
-    return scandirat(dir, ".", names, is_service_file, compare_names);
+    return scandirat(dir, ".", names, is_service_file, file_compare_names);
 }
 #else
 static int list_files(int dir, const char *path, struct dirent ***names)
 {
     /* If the directory has been replaced since it was opened, the watcher triggers another read. */
-    return scandir(path, names, is_service_file, compare_names);
+    return scandir(path, names, is_service_file, file_compare_names);
 }
 #endif
 

@@ -10,6 +10,7 @@
 #include <stddef.h>
 #include <sys/stat.h>
 
+#include "base/buf.h"
 #include "base/err.h"
 
 #define SERVICES_FILES_MAX 4096
@@ -25,6 +26,8 @@ struct services_file {
 /* Replaces a parser's error about `f` by one that quotes nothing, if `f` is a link to some other kind of file. Whoever
  * has created the link may not be allowed to read that. */
 void services_file_conceal(const struct services_file *f, struct err *e);
+/* Logs each line of a parser's `warnings`, and modifies the buffer. */
+void services_log_warnings(struct buf *warnings);
 typedef int services_file_fn(void *arg, const struct services_file *f);
 /* Calls `each` for every service file in name order, skipping files deleted meanwhile. An error from `each` stops the
  * scan and is returned. Otherwise returns 0, ERR_NOTFOUND if the directory does not exist, or ERR_IO or ERR_LIMIT if it

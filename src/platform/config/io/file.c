@@ -65,12 +65,6 @@ static int is_drop_in(const struct dirent *entry)
     return entry->d_name[0] != '.' && cstr_equal(suffix, DROP_IN_SUFFIX);
 }
 
-/* Unlike alphasort(), this order does not depend on the locale. */
-static int compare_names(const struct dirent **a, const struct dirent **b)
-{
-    return strcmp((*a)->d_name, (*b)->d_name);
-}
-
 /* A dangling symbolic link is not missing: someone meant the file to be read. */
 static bool is_missing(const char *path)
 {
@@ -95,7 +89,7 @@ static int files_add_drop_ins(struct files *f, const char *directory, struct err
     struct dirent **entries;
     if (is_missing(directory))
         return 0;
-    int n = scandir(directory, &entries, is_drop_in, compare_names);
+    int n = scandir(directory, &entries, is_drop_in, file_compare_names);
     if (n < 0)
         return err_in_file(e, ERR_IO, directory, errno, "cannot read %s: %s", directory, strerror(errno));
 

@@ -76,7 +76,7 @@ static void test_reserve(void **state)
 {
     long live = heap_live();
     struct registry_fixture *f = setup();
-    registry_reserve(f->registry, reserved, 4, f->now_ms, &f->effects);
+    registry_reserve(f->registry, reserved, 4, &f->effects);
     assert_true(registry_service(f->registry, "web")->is_hidden);
     assert_false(registry_service(f->registry, "db")->is_hidden);
     registry_fixture_fini(f);
