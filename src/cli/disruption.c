@@ -324,14 +324,27 @@ static bool match_exception(struct assessment *a)
     return is_excepted;
 }
 
+static bool is_any_up(struct instance_subset s)
+{
+    for (size_t i = 0; i < s.n; i++)
+        if (is_up(s.items[i]))
+            return true;
+    return false;
+}
+
 /* Returns a target of the service that may be serving requests, or was before the drain, or else NULL. That includes
- * one that has yet to be probed, because it may be the only instance that works. */
-static const struct disruption_target *find_needed_target(const struct assessment *a)
+ * one that has yet to be probed, because it may be the only instance that works. A closed port may still serve UDP, or
+ * other hosts, but any of the `others` that is up can replace it. */
+static const struct disruption_target *find_needed_target(const struct assessment *a, struct instance_subset others)
 {
     const struct disruption *d = a->before != NULL ? a->before : a->out;
-    for (size_t i = 0; i < d->n_targets; i++)
-        if (d->targets[i].is_needed && label_equal(d->targets[i].service, a->service))
-            return &d->targets[i];
+    bool is_last = !is_any_up(others);
+    for (size_t i = 0; i < d->n_targets; i++) {
+        const struct disruption_target *target = &d->targets[i];
+        bool is_needed = is_last ? target->is_up : target->may_serve;
+        if (is_needed && label_equal(target->service, a->service))
+            return target;
+    }
     return NULL;
 }
 
@@ -351,7 +364,7 @@ static void judge_service(struct assessment *a, struct instance_subset targets, 
         return;
     }
 
-    const struct disruption_target *needed = find_needed_target(a);
+    const struct disruption_target *needed = find_needed_target(a, others);
     if (needed == NULL)
         note_empty_service(a, others);
     else if (others.n > 0)
@@ -368,7 +381,8 @@ static void add_target(struct assessment *a, const struct reply *instance)
     struct disruption_target *target = disruption_add_target(a->out);
     CSTR_COPY(target->service, a->service);
     CSTR_COPY(target->id, id_of(instance));
-    target->is_needed = a->question == DISRUPTION_MAY_DRAIN && may_serve(a, instance);
+    target->is_up = is_up(instance);
+    target->may_serve = a->question == DISRUPTION_MAY_DRAIN && may_serve(a, instance);
     target->has_own_drain = reply_field_is_true(instance, "draining");
     if (is_drained(instance))
         CSTR_COPY(target->failure, "it is drained");
@@ -558,7 +572,7 @@ struct disruption_target *disruption_find_target(const struct disruption *d, con
 struct disruption_target *disruption_add_target(struct disruption *d)
 {
     d->targets = xreallocarray(d->targets, d->n_targets + 1, sizeof(*d->targets));
-    d->targets[d->n_targets] = (struct disruption_target){.is_needed = false};
+    d->targets[d->n_targets] = (struct disruption_target){.is_up = false};
     return &d->targets[d->n_targets++];
 }
 

@@ -26,7 +26,8 @@ struct disruption_scope {
 
 struct disruption_target {
     char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];
-    bool is_needed; /* It may be serving requests. */
+    bool is_up;
+    bool may_serve; /* It is up, and its port is not known to be closed. */
     bool has_own_drain;
 
     /* Only for DISRUPTION_IS_RELEASED, and not for an excepted service. */

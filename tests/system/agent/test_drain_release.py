@@ -134,11 +134,16 @@ def test_a_host_name_is_tested_at_its_address(server, closed_port):
     assert CLOSED in obstacle(s, "web", "one")
 
 
-def test_a_closed_port_needs_no_protection(server, closed_port):
+def test_a_closed_port_is_protected_only_as_the_last_instance(server, closed_port):
+    """The two may await their first deployment, or serve UDP."""
     s = server()
     for name, address in ("one", ONE), ("two", TWO):
         s.call("REGISTER", "web", address, closed_port, "ID", name)
     assert obstacle(s, "web", "one") == ""
+    s.cli("drain", "web", "two")
+    assert "two: it is drained" in obstacle(s, "web", "one")
+    s.call("DEREGISTER", "web", "two")
+    assert "the last one in service" in obstacle(s, "web", "one")
 
 
 @pytest.mark.parametrize("options, is_exempt", [
