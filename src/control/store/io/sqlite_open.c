@@ -294,7 +294,7 @@ static int lock_and_inspect(struct sqlite_database *d, const char *path, struct 
         return sqlite_path_error(d->path, e);
     bool is_unfinished = st.st_size == 0 && !prior->has_mark && !lacks_lock_file;
     prior->has_content = !is_new && !is_unfinished;
-    prior->has_header = st.st_size >= HEADER_SIZE;
+    prior->has_header = st.st_size >= HEADER_SIZE || S_ISDIR(st.st_mode); /* SQLite refuses a directory. */
 
     /* If this start fails, the next one must again distinguish a lost database from an unfinished first start. */
     if (lacks_lock_file)
