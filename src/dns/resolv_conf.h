@@ -12,6 +12,8 @@
  * service.consul". It exists for as long as the local resolver is enabled. */
 #define RESOLVER_ROUTES ROLLCALL_CONFIG_DIR "/resolver/routes"
 
+#define RESOLVED_STUB "127.0.0.53" /* of systemd-resolved */
+
 #define RESOLV_SERVERS_MAX  FORWARD_SERVERS_MAX /* further servers are ignored */
 #define RESOLV_SERVERS_USED 3                   /* glibc queries only the first three */
 #define RESOLV_ADDRESS_MAX  64

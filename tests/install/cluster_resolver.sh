@@ -102,6 +102,7 @@ test_owner() {
     # systemd-resolved sends the reverse names of a link's own subnet only to that link's name servers.
     [ "$1" = systemd-resolved ] || succeeds prints app1.node.service.local on d getent -s dns hosts 10.0.0.5
     succeeds on d rollcall doctor web
+    eventually on a sh -c 'rollcall hosts --json | jq -e "any(.name == \"d\" and .resolver == \"fresh\")"'
     succeeds prints '^127.0.0.80:53$' on d sh -c "ss -Hlnptu | awk '/rollcalld/ { print \$5 }' | sort -u | xargs"
     succeeds on d rm -f /etc/rollcall/resolver/applied # as if the servers had changed
     without_a_reload_on_d refresh d

@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "dns/header.h"
 #include "platform/sys/random.h"
 
 #define RESOLVER_DIR ROLLCALL_CONFIG_DIR "/resolver/" /* See cli/setup/local_resolver.sh. */
@@ -29,6 +30,11 @@ static size_t count_servers(const struct resolver_check *c)
     return MIN(c->conf.n_servers, (size_t)RESOLV_SERVERS_USED);
 }
 
+static const char *latest_server(const struct resolver_check *c)
+{
+    return c->conf.servers[(c->n_attempts - 1) % count_servers(c)];
+}
+
 static void end_attempt(struct resolver_check *c)
 {
     ev_timer_stop(c->loop, &c->timeout);
@@ -41,9 +47,9 @@ static void end_attempt(struct resolver_check *c)
 static void finish(struct resolver_check *c, enum lookup_state state)
 {
     const char *fault = lookup_state_fault(state);
-    size_t culprit = state == LOOKUP_BYPASSED ? (c->n_attempts - 1) % count_servers(c) : 0;
+    const char *culprit = state == LOOKUP_BYPASSED ? latest_server(c) : c->conf.servers[0];
     if (fault != NULL && state != c->result.state)
-        log_event(LOG_LEVEL_WARN, "resolver_failed", "reason", fault, "name_server", c->conf.servers[culprit], "remedy",
+        log_event(LOG_LEVEL_WARN, "resolver_failed", "reason", fault, "name_server", culprit, "remedy",
                   "run `sudo rollcall doctor`", NULL);
     else if (state == LOOKUP_FRESH && lookup_state_fault(c->result.state) != NULL)
         log_event(LOG_LEVEL_INFO, "resolver_recovered", NULL);
@@ -103,6 +109,11 @@ static void on_readable(struct ev_loop *loop, ev_io *watcher, int revents)
     uint8_t response[DNS_UDP_MAX];
     ssize_t len = recv(watcher->fd, response, sizeof(response), 0);
     enum lookup_state state = len < 0 ? LOOKUP_FAILING : host_lookup_judge(c->query, response, (size_t)len);
+
+    /* The stub of systemd 247, as in Debian 11, removes the SOA record from every denial. */
+    if (state == LOOKUP_BYPASSED && dns_authority_count(response) == 0 && strcmp(latest_server(c), RESOLVED_STUB) == 0)
+        state = LOOKUP_FRESH;
+
     if (state == LOOKUP_BYPASSED) {
         end_attempt(c);
         finish(c, state);

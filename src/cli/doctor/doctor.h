@@ -39,8 +39,7 @@
     "On the server that has the CA key, run: sudo rollcall cluster renew\n"                                            \
     "Then, for each other server and node: sudo rollcall cluster renew NAME | ssh NAME sudo rollcall cluster join\n"
 
-#define RESOLVED_STUB "127.0.0.53"
-#define NSCD_ADVICE   "# File: /etc/nscd.conf\n# Then: sudo systemctl restart nscd\nenable-cache hosts no\n"
+#define NSCD_ADVICE "# File: /etc/nscd.conf\n# Then: sudo systemctl restart nscd\nenable-cache hosts no\n"
 
 enum doctor_state { DOCTOR_OK, DOCTOR_WARNING, DOCTOR_ERROR };
 

@@ -89,6 +89,15 @@ def test_a_second_name_server_counts_only_if_programs_ask_it(site):
         assert (f"name_server={ROUTER}" in site.host.path(LOG).read_text()) == (state == "bypassed")
 
 
+def test_only_the_stub_of_an_old_systemd_may_omit_the_soa(site):
+    site.host.run(ENABLE)
+    site.start_dnsmasq("--listen-address=127.0.0.53 --local=/local/")  # Its denials lack an SOA record.
+    for address, state in ("127.0.0.53", "fresh"), ("127.0.0.1", "bypassed"):
+        site.list_servers(address)
+        start_agent(site)
+        wait_for_state(site, state)
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("fault", [cut_port_53, overwrite_resolv_conf])
 def test_a_fault_raises_an_alert(site, fault):
