@@ -45,6 +45,7 @@ def terminal(tmp_path):
     terminal.install()
     terminal.run("""mount -t overlay none -o lowerdir=/usr:$ROLLCALL_TEST_PEERS/applications/debian/usr /usr &&
         mount -t tmpfs none /var/log && echo nameserver 127.0.0.1 >/etc/resolv.conf""")
+    terminal.run("unset http_proxy")  # no_proxy would bypass Squid too.
     terminal.start_server()
     for address in OLD, NEW:
         terminal.start(f"{sys.executable} {source_path('tests/system/clients/greeter.py')} {address}")

@@ -52,6 +52,7 @@ class RecipeSite:
         self.network.add(terminal.host)
         print(f"exec unshare --uts sh -c 'hostname {name} && exec bash'", file=terminal.shell.stdin, flush=True)
         terminal.install()
+        terminal.run("umask 022; unset {http,https}_proxy")  # as in the unit of a daemon
         terminal.write("/etc/resolv.conf", f"nameserver {SERVER}")
         terminal.run(f"echo 127.0.1.1 {name} >>/etc/hosts")
         terminal.run(f"echo {TOKEN} | install -m 600 /dev/stdin /etc/rollcall/token")

@@ -84,7 +84,7 @@ def test_guide_loses_no_request(tmp_path):
         t.write("/etc/consul.d/consul.hcl", CONSUL_HCL)
         t.run("install -m 0600 /dev/null /etc/db.password; export CONSUL_HTTP_TOKEN=root")
         # Consul starts as the host's name server.
-        t.run("consul agent -dev -config-dir /etc/consul.d -dns-port 53 >consul.log & consul=$!")
+        t.run("http_proxy= consul agent -dev -config-dir /etc/consul.d -dns-port 53 >consul.log & consul=$!")
         t.wait("dig +tcp +short web.service.consul primary.db.service.consul | wc -l", "11")
         t.write("traffic.py", TRAFFIC)
         t.run("touch traffic.log; python3 traffic.py >traffic.log &")
