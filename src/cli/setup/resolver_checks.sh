@@ -233,9 +233,9 @@ check_set_up() { # MANAGER
 
 connects() { timeout 2 "${@:2}" bash -c ": <>/dev/tcp/${1%:*}/${1##*:}" 2>/dev/null; } # ENDPOINT [COMMAND...]
 
-# Lookups do not show its absence, until the local resolver fails too.
+# Lookups do not show its absence, until the local resolver fails too. Without D-Bus, only root can ask systemd.
 check_relay() {
-    is_active "$relay_unit" ||
+    [ $EUID -ne 0 ] || is_active "$relay_unit" ||
         report warning "$relay_unit is not running, so all lookups will fail whenever the local resolver does" \
             "See \`sudo journalctl -u $relay_unit -n 20\`, and run \`sudo rollcall resolver enable\` again."
 }
