@@ -15,8 +15,8 @@
 #define SLICE_BYTES  32768 /* output of a LIST or watch per slice */
 #define IDLE_CAP_MAX 16384 /* an empty output buffer larger than this is freed */
 
-/* Sends as much output as the socket accepts. Returns false on a socket error. Once all is sent, empties the buffer and
- * frees it if it is large. */
+/* Sends as much output as the socket accepts. Returns false on a socket error. Once all is sent, frees the buffer if it
+ * is large. */
 static bool send_output(struct conn *c)
 {
     while (conn_unsent(c) > 0) {
@@ -24,8 +24,13 @@ static bool send_output(struct conn *c)
         if (n <= 0)
             return n == 0;
         c->sent += (size_t)n;
+
+        /* On a slow link, the buffer may never be empty. Waiting until half is sent keeps the copying linear. */
+        if (c->sent >= conn_unsent(c)) {
+            buf_consume(&c->out, c->sent);
+            c->sent = 0;
+        }
     }
-    c->sent = 0;
     if (c->out.cap > IDLE_CAP_MAX)
         buf_fini(&c->out);
     buf_reset(&c->out);

@@ -15,6 +15,7 @@ from processes import cpu_seconds
 from resp_client import Closed, Error, RespClient, encode
 from rollcall_server import LEASE_S
 from waiting import stays, wait_until
+from with_sockets import activated
 
 
 def connect(s, **kw):
@@ -186,6 +187,25 @@ def test_backpressure_on_a_client_that_does_not_read(server):
             assert c.read() == "PONG"
             assert c.read()[0][1] == "web"
         c.socket.shutdown(socket.SHUT_RDWR)
+        sender.join()
+
+
+@pytest.mark.extended
+def test_a_slow_link_does_not_accumulate_sent_output(server):
+    """The send buffer is as small as on a slow link, so the server always has some output waiting."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 16384)
+        s = server(registry=f"127.0.0.1:{listener.getsockname()[1]}", env=MEASURED, **activated(listener))
+    word = "x" * 1000
+    n = 40000  # Together, the replies exceed the reply limit of 32 MiB.
+    before = resident_kb(s.pid)
+    with connect(s, receive_buffer=4096) as c:
+        sender = threading.Thread(target=send_until_closed, args=(c, encode("PING", word) * n))
+        sender.start()
+        for i in range(n):
+            assert c.read() == word
+            if i % 1000 == 0:
+                assert resident_kb(s.pid) - before < 8000
         sender.join()
 
 
