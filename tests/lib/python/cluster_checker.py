@@ -70,9 +70,9 @@ def latest_end(renewed, faults, timing):
 
 def ends(history, faults, timing):
     violations, faults = [], [*faults, *history.outages]
-    for renewed, gone, name in history.abandoned:
+    for renewed, end, name in history.abandoned:
         limit = latest_end(renewed, faults, timing)
-        if gone != math.inf and gone > limit:
-            violations.append(f"{name}: last renewed at {renewed:.3f}, still registered {gone - limit:.3f} s after the "
+        if end > limit:
+            violations.append(f"{name}: last renewed at {renewed:.3f}, still registered {end - limit:.3f} s after the "
                               "latest permitted expiry")
     return violations

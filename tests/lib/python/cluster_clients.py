@@ -42,7 +42,7 @@ class History:
         self.shown = {}                     # (service, id, version): time of the first reply that contained it
         self.revisions = []                 # (begin, end, revision) of each registration
         self.outages = []                  # [begin, end] of periods in which no node served consistent reads
-        # Abandoned leases: (time of the last renewal, time when first seen expired or math.inf, client name).
+        # Abandoned leases: (time of the last renewal, time when first seen expired or else last seen, client name).
         self.abandoned = []
         self.versions = itertools.count(1)
         self.violations, self.counts = [], Counter()
@@ -317,7 +317,7 @@ class Renewer(Client):
 
     def abandon(self):
         """Stops renewing and records when the instance expires."""
-        end, silent_since = math.inf, None
+        end, silent_since = self.answered, None
         while self.is_registered and not self.stopping.is_set():
             sent_at = time.monotonic()
             _, at, reply = self.call_any("LIST", self.key[0], "CONSISTENT")
@@ -326,9 +326,10 @@ class Renewer(Client):
             elif silent_since is not None:
                 self.history.outages.append([silent_since, at])
                 silent_since = None
-            if reply is not None and "i" not in instances(reply):
+            if reply is not None:
                 end = at
-                self.gone("not in LIST", at)
+                if "i" not in instances(reply):
+                    self.gone("not in LIST", at)
             self.pause(0.1)
         self.history.abandoned.append((self.answered, end, self.name))
 

@@ -16,7 +16,8 @@ struct backlog {
 
 /* Notes that the store has handled a client's return, which has been waiting since `since_ms`. */
 void backlog_note_write(struct backlog *b, uint64_t since_ms, uint64_t now_ms);
-/* Notes that another node has taken an instance. While that goes on, clients may be waiting at any node. */
+/* Notes that another node has taken the instance of a lease client. While that goes on, clients may be waiting at any
+ * node. Other programs may pick a node for each request, so their moves prove nothing. */
 void backlog_note_move(struct backlog *b, uint64_t now_ms);
 /* Notes that a lease client has registered an existing instance, as it does on a new connection. One that keeps doing
  * so counts once a minute. Accepts NULL. */
