@@ -22,7 +22,8 @@ static void on_object(void *arg, json_t *object)
     struct api_version version;
     struct api_event event;
     (void)api_read_version(object, &version);
-    (void)api_read_event(object, &event);
+    if (api_read_event(object, &event))
+        json_decref(api_container_of_exit(&event));
     (void)api_read_state(object);
     (void)api_network_provider(object);
     (void)api_network_is_routable(object);

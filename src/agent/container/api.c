@@ -87,11 +87,12 @@ static enum api_action read_action(const char *action)
 bool api_read_event(const json_t *event, struct api_event *out)
 {
     const char *type = object_text(event, "Type");
-    const json_t *attributes = object_child(event, "Actor", "Attributes");
+    json_t *attributes = object_child(event, "Actor", "Attributes");
     *out = (struct api_event){
         .id = object_text(json_object_get(event, "Actor"), "ID"),
         .action = API_CHANGED,
         .time_s = json_number_value(json_object_get(event, "timeNano")) / 1e9,
+        .attributes = attributes,
     };
     if (strcmp(type, "container") == 0)
         out->action = read_action(object_text(event, "Action"));
@@ -107,6 +108,14 @@ bool api_read_event(const json_t *event, struct api_event *out)
     if (out->action == API_EXITED)
         out->exit_status = (int)number_or(object_text(attributes, "exitCode"), UINT8_MAX, 0);
     return api_id_is_valid(out->id);
+}
+
+json_t *api_container_of_exit(const struct api_event *event)
+{
+    const char *name = object_text(event->attributes, "name");
+    const char *image = object_text(event->attributes, "image");
+    return json_pack("{s:s, s:s, s:s, s:{s:O}, s:{s:i}}", "Id", event->id, "Name", name, "Image", image, "Config",
+                     "Labels", event->attributes, "State", "ExitCode", event->exit_status);
 }
 
 uint64_t api_summary_hash(const json_t *summary)

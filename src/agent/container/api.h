@@ -41,10 +41,15 @@ struct api_event {
     int signal;      /* for API_SIGNALED; 0 if unknown */
     int exit_status; /* for API_EXITED; 128 + N after the signal N */
     double time_s;   /* Unix time, or 0 if unknown */
+
+    json_t *attributes; /* the container's name and labels, and the name of its image; may be NULL */
 };
 
 /* Reads an element of GET /events. Returns false if it does not concern a container. */
 bool api_read_event(const json_t *event, struct api_event *out);
+/* Returns what an API_EXITED event says of its container, in the form of GET /containers/ID/json, or NULL if it has no
+ * attributes. "Image" is a name instead of an ID. The caller releases the result. */
+json_t *api_container_of_exit(const struct api_event *event);
 
 /* Returns a hash, never 0, of the name, ports and addresses in an element of GET /containers/json. */
 uint64_t api_summary_hash(const json_t *summary);

@@ -40,7 +40,9 @@ class FakeContainer:
         HEALTHCHECK, if any. An `address` of "" stands for rootless Podman. `exposed` has further ports."""
         self.engine, self.name, self.health, self.published = engine, name, health, published
         self.id, self.image = os.urandom(32).hex(), "sha256:" + os.urandom(32).hex()
+        self.image_name = f"localhost:5000/image-{self.id[:12]}:1"
         self.image_labels, self.has_image = image_labels or {}, True
+        engine.images.update({self.image: self, self.image_name: self})
         self.labels = {**self.image_labels, **labels}
         self.stop_signal, self.stop_timeout, self.exposed = stop_signal, stop_timeout, exposed
         self.network_of, self.host_network, self.environment = network_of, host_network, environment
@@ -224,6 +226,7 @@ class FakeEngine:
     def __init__(self, path, flavor="docker-1.41"):
         self.path, self.lock = str(path), threading.RLock()
         self.containers, self.connections, self.subscribers = {}, set(), {}
+        self.images = {}  # the container of each image's ID and name, even after its removal
         self.history, self.requests = collections.deque(maxlen=EVENTS_KEPT), collections.Counter()
         self.loses_events, self.before_reply, self.server = False, lambda path: None, None
         self._network, self._n_addresses = random.randrange(16, 250), 0
@@ -283,7 +286,8 @@ class FakeEngine:
             actor["Attributes"]["container"] = container.id
         else:
             own = {key: value for key, value in actor["Attributes"].items() if not key.startswith("rollcall.")}
-            actor.update(ID=container.id, Attributes={**container.labels, **own, "name": container.name, **attributes})
+            own.update(name=container.name, image=container.image_name, **attributes)
+            actor.update(ID=container.id, Attributes={**container.labels, **own})
             event.update(status=action, id=container.id)
         if self.flavor == "docker-1.52":
             event = {key: value for key, value in event.items() if key not in REMOVED_FROM_EVENTS}
@@ -339,11 +343,12 @@ class FakeEngine:
                 container.n_inspections += 1
                 container.unlock.wait()
                 return container.inspect()
-            if path == f"/images/{container.image}/json" and container.has_image:
-                image = self.recorded("image")
-                image["Config"]["Labels"] = container.image_labels or None
-                return image
-        return None
+        container = self.images.get(path.removeprefix("/images/").removesuffix("/json"))
+        if container is None or not container.has_image:
+            return None
+        image = self.recorded("image")
+        image["Config"]["Labels"] = container.image_labels or None
+        return image
 
     def _must_fail(self, path):
         for container in list(self.containers.values()):

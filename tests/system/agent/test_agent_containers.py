@@ -235,6 +235,62 @@ def test_a_removal_that_overtakes_the_exit_event_hides_no_crash(host):
     assert alerts(host.server, "job") == [] and not any(listed(host.server, name) for name in codes)
 
 
+@every_flavor
+@pytest.mark.parametrize("is_exit_late", [False, True])
+def test_the_exit_event_reports_the_crash_of_a_container_that_no_inspection_has_found(host, is_exit_late):
+    """Podman delivers events every 250 ms, and a container with --rm can come and go in less."""
+    host.start_agent()
+    host.catch_up()
+    with host.engine.lock:
+        job = host.engine.run("job", {"rollcall.service": "job"}, starts=False)
+        claimant = host.engine.run("claimant", {}, image_labels={"rollcall.service": "db"}, starts=False)
+        web = host.engine.run("web", WEB, starts=False)
+        for container, code in (job, 0), (claimant, 1), (web, 3):
+            container.start(listens=False)
+            container.remove()
+            if not is_exit_late:
+                container.exit(code=code)
+    if is_exit_late:
+        host.catch_up()
+        for container, code in (job, 0), (claimant, 1), (web, 3):
+            container.exit(code=code)
+
+    wait_until(lambda: alerts(host.server, "web") == ["crashed", "service_down"], 20)
+    wait_until(lambda: host.log_lines("comes from the image"))
+    host.catch_up()
+    assert "container web (exit status 3) on " in host.server.cli("alerts").stdout
+    assert alerts(host.server, "job") == alerts(host.server, "db") == listed(host.server, "web") == []
+
+
+def test_a_restarted_agent_does_not_repeat_the_crash_of_a_removed_container(host):
+    host.start_agent()
+    broken = host.engine.run("broken", WEB)
+    host.wait_served(broken)
+    broken.exit(code=1)
+    broken.remove()
+    host.wait_state(broken)
+    host.agent.stop()
+    host.start_agent()
+    host.wait_listings(2)
+    host.catch_up()
+    assert host.server.redis().info()["crashes_total"] == 1
+
+
+@pytest.mark.parametrize("image", ["removed", "../elsewhere"])
+def test_an_exit_event_is_not_believed_without_its_image(host, image):
+    host.start_agent()
+    host.catch_up()
+    with host.engine.lock:
+        web = host.engine.run("web", WEB, starts=False)
+        web.image_name = image
+        web.remove()
+        web.exit(code=1)
+    host.wait_listings(2)
+    host.catch_up()
+    assert alerts(host.server, "web") == []
+    assert host.engine.requests["/images/removed/json"] <= 1 and host.engine.requests["/elsewhere/json"] == 0
+
+
 def test_an_early_exit_is_a_crash_if_the_engine_always_restarts(host):
     host.start_agent()
     stopped, web = (host.engine.run(name, {"rollcall.service": name}, restart="always") for name in ("stopped", "web"))

@@ -210,7 +210,7 @@ static bool await_exit_event(struct container *c)
 {
     if (c->is_put)
         c->is_unseen = !may_be_forced_removal(c);
-    if (!c->is_unseen || c->translation.spec == NULL)
+    if (!c->is_unseen)
         return false;
     withdraw(c);
     port_probe_cancel(&c->probe);
@@ -387,6 +387,13 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int revents)
 
 /* ── inspections ── */
 
+/* Takes over `record`, which may be NULL. */
+static void set_exit_record(struct container *c, json_t *record)
+{
+    json_decref(c->exit_record);
+    c->exit_record = record;
+}
+
 /* Replaces c->translation, and reports the problems. */
 static void translate(struct container *c, const struct inspection *i)
 {
@@ -478,16 +485,6 @@ static bool apply(struct container *c, const struct inspection *i)
     return c->state.is_restarting; /* A container that keeps crashing then reports its labels only once. */
 }
 
-/* Uses an inspection that an exit has overtaken, if the engine removes the container before the next one. */
-static void apply_overtaken(struct container *c, const struct inspection *i)
-{
-    if (!c->is_unseen || !i->may_have_crashed || !api_read_state(i->container).is_auto_removed)
-        return;
-    c->state.is_running = false;
-    translate(c, i);
-    end_exited_run(c);
-}
-
 /* The instance stays as it is. One failure is normal: Podman responds with status 500 while it removes a container. */
 static void retry_inspection(struct container *c, const char *reason)
 {
@@ -511,6 +508,8 @@ static void on_inspected(struct inspection *i, int rc, const char *reason)
         container_name(i->container, c->name);
     if (c->inherited == NULL)
         c->inherited = json_incref(i->inherited);
+    if (i->container != NULL && !c->has_exited)
+        set_exit_record(c, NULL);
 
     bool is_wanted = true;
     if (rc == ERR_NOTFOUND)
@@ -519,8 +518,6 @@ static void on_inspected(struct inspection *i, int rc, const char *reason)
         retry_inspection(c, reason);
     else if (!c->has_exited && c->engine->state == ENGINE_UP)
         is_wanted = apply(c, i);
-    else if (c->has_exited)
-        apply_overtaken(c, i);
     inspection_fini(i);
 
     if (!is_wanted && !c->is_stale) {
@@ -545,6 +542,7 @@ static void start_inspection(struct container *c)
         .needs_image = !t->options.image_labels && c->inherited == NULL,
         .may_have_crashed = c->is_unseen,
         .routable = json_incref(t->routable),
+        .fallback = json_incref(c->exit_record),
         .done = on_inspected,
     };
     inspection_start(&c->inspection, c->id);
@@ -603,6 +601,9 @@ void container_handle_event(struct container *c, const struct api_event *event)
         lifecycle_signaled(&c->lifecycle, event, time_of(event));
     } else if (event->action == API_EXITED && lifecycle_is_current(&c->lifecycle, event->time_s)) {
         c->state.exit_status = event->exit_status;
+        bool is_unreported = c->is_unseen && event->time_s >= c->engine->subscribed_s;
+        if (is_unreported && c->translation.spec == NULL) /* With --rm, it may be gone before any inspection. */
+            set_exit_record(c, api_container_of_exit(event));
         if (!may_be_forced_removal(c))
             end_exited_run(c);
         c->has_exited = true;
@@ -678,5 +679,6 @@ void container_free(struct container *c)
     map_remove(&t->by_id, &c->node);
     spec_unref(c->translation.spec);
     json_decref(c->inherited);
+    json_decref(c->exit_record);
     free(c);
 }

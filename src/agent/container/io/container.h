@@ -57,6 +57,7 @@ struct container {
     uint32_t retry_ms; /* the delay after the last failed inspection, or 0 */
     uint64_t inspect_at_ms, inspected_ms;
     json_t *inherited;      /* labels_of_image, once it is known */
+    json_t *exit_record;    /* api_container_of_exit, if it has exited before any translation; else NULL */
     uint64_t problems_hash; /* of the messages that were logged last */
 
     struct api_state state; /* at the last inspection, but with the status of a later exit */

@@ -191,8 +191,10 @@ static void subscribe(struct engine_link *engine)
 {
     char path[ENGINE_PATH_MAX / 2] = "/events?filters=" EVENTS_FILTER;
     size_t len = strlen(path);
+    engine->subscribed_s = (double)clock_wall_us() / 1e6;
     if (!engine->version.is_podman)
-        snprintf(path + len, sizeof(path) - len, "&since=%lld", (long long)(clock_wall_us() / 1000000) - REPLAY_S);
+        snprintf(path + len, sizeof(path) - len, "&since=%lld", (long long)engine->subscribed_s - REPLAY_S);
+
     engine->step = ENGINE_STEP_LIST;
     engine->list_interval_ms = LIST_INTERVAL_MIN_MS;
     schedule(engine, HEADERS_WAIT_MS);

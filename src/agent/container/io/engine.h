@@ -43,6 +43,7 @@ struct engine_link {
     enum engine_state state;
     struct api_version version;
     uint64_t n_listings; /* started so far */
+    double subscribed_s; /* Unix time. Events from before it are replayed, and may have been handled already. */
     char socket[sizeof(((struct sockaddr_un *)NULL)->sun_path)];
 
     /* private */

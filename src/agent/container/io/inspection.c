@@ -7,11 +7,11 @@
 #include "agent/container/labels.h"
 #include "base/xalloc.h"
 
-#define HTTP_OK          200
-#define HTTP_NOT_FOUND   404
-#define TIMEOUT_MS       10000
-#define NETWORK_ID_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-" /* Podman uses names. */
-#define PROVIDERS_MAX    4 /* The provider of a network namespace may itself have joined another container's. */
+#define HTTP_OK        200
+#define HTTP_NOT_FOUND 404
+#define TIMEOUT_MS     10000
+#define NAME_CHARS     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-:/@"
+#define PROVIDERS_MAX  4 /* The provider of a network namespace may itself have joined another container's. */
 
 static void on_done(void *arg, long status, const char *reason);
 
@@ -34,6 +34,12 @@ static void fetch(struct inspection *i, const char *id)
     i->request = engine_get(i->engine, &o);
 }
 
+/* Returns whether the name or ID of a network or an image is safe as a part of a URL. */
+static bool is_valid_name(const char *name)
+{
+    return name[0] != '\0' && name[strspn(name, NAME_CHARS)] == '\0' && strstr(name, "../") == NULL;
+}
+
 /* Returns the ID of one of the container's networks that i->routable lacks, or NULL. */
 static const char *find_unknown_network(const struct inspection *i, const json_t *container)
 {
@@ -43,8 +49,7 @@ static const char *find_unknown_network(const struct inspection *i, const json_t
     const json_t *network;
     json_object_foreach (object_child(container, "NetworkSettings", "Networks"), name, network) {
         const char *id = object_text(network, "NetworkID");
-        bool is_valid = id[0] != '\0' && id[strspn(id, NETWORK_ID_CHARS)] == '\0';
-        if (is_valid && json_object_get(i->routable, id) == NULL)
+        if (is_valid_name(id) && json_object_get(i->routable, id) == NULL)
             return id;
     }
     return NULL;
@@ -125,7 +130,7 @@ static const char *advance(struct inspection *i)
     const char *id = choose_next(i);
     if (id == NULL)
         return NULL;
-    if (i->subject == INSPECT_IMAGE && !api_id_is_valid(id))
+    if (i->subject == INSPECT_IMAGE && !is_valid_name(id))
         return "the engine's response lacks the ID of the image";
     fetch(i, id);
     return NULL;
@@ -135,6 +140,12 @@ static void on_done(void *arg, long status, const char *reason)
 {
     struct inspection *i = arg;
     i->request = NULL;
+    if (status == HTTP_NOT_FOUND && i->subject == INSPECT_CONTAINER && i->fallback != NULL) {
+        json_decref(i->response);
+        i->response = json_incref(i->fallback);
+        status = HTTP_OK;
+    }
+
     if (status == HTTP_NOT_FOUND) {
         handle_not_found(i);
         return;
@@ -160,6 +171,7 @@ void inspection_fini(struct inspection *i)
     json_decref(i->provider);
     json_decref(i->inherited);
     json_decref(i->routable);
+    json_decref(i->fallback);
     json_decref(i->response);
     *i = (struct inspection){0};
 }

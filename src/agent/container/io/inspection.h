@@ -18,6 +18,7 @@ struct inspection {
     bool needs_image;
     bool may_have_crashed; /* The container is treated as if it were running. */
     json_t *routable;      /* An owned reference to agent_location.routable, to which the networks are added. */
+    json_t *fallback;      /* An owned reference or NULL. It stands in for a container that no longer exists. */
     inspection_done_fn *done;
 
     /* The results. The last two are NULL unless they are needed, and the container runs and has relevant labels. */

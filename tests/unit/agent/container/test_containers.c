@@ -685,22 +685,24 @@ static void test_a_signal_shows_that_an_early_exit_is_no_crash(void **state)
     assert_did("");
 }
 
-static void test_an_overtaken_inspection_counts_only_if_there_will_be_no_other(void **state)
+static void test_a_removal_after_an_overtaken_inspection_hides_no_crash(void **state)
 {
-    for (int is_auto_removed = 0; is_auto_removed <= 1; is_auto_removed++) {
-        start();
-        f.is_slow = true;
-        DESCRIBE(.host_config = is_auto_removed ? "'AutoRemove':true" : "");
-        NOTIFY(API_STARTED);
-        NOTIFY(API_EXITED, .exit_status = 2);
-        respond(&f.requests[0]);
-        respond(&f.requests[0]); /* for the image */
-        json_object_clear(f.documents);
-        f.is_slow = false;
-        pass(0);
-        assert_did(is_auto_removed ? CRASH_WITH(2) : "");
-        start_over();
-    }
+    json_t *attributes = quoted_json("{'name':'a','image':'" IMAGE "'," WEB "}");
+    start();
+    f.is_slow = true;
+    DESCRIBE(.host_config = "'AutoRemove':true");
+    NOTIFY(API_STARTED);
+    NOTIFY(API_EXITED, .exit_status = 2, .attributes = attributes);
+    json_decref(attributes);
+
+    respond(&f.requests[0]);
+    respond(&f.requests[0]); /* for the image */
+    assert_did("");
+
+    json_object_clear(f.documents);
+    f.is_slow = false;
+    pass(0);
+    assert_did(CRASH_WITH(2));
 }
 
 /* ── inspections ── */
@@ -908,7 +910,7 @@ int main(void)
         TEST(test_the_crash_of_an_ignored_container_is_not_reported),
         TEST(test_a_listing_finds_a_start_that_has_failed),
         TEST(test_a_signal_shows_that_an_early_exit_is_no_crash),
-        TEST(test_an_overtaken_inspection_counts_only_if_there_will_be_no_other),
+        TEST(test_a_removal_after_an_overtaken_inspection_hides_no_crash),
         TEST(test_a_failed_inspection_is_repeated_with_backoff_and_logged_once),
         TEST(test_a_listing_repeats_no_inspection_that_is_under_way),
         TEST(test_a_listing_corrects_a_state_whose_event_was_lost),
