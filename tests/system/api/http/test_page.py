@@ -84,7 +84,7 @@ def test_page_and_status_agree_on_a_silent_instance_that_is_served(page):
     with socket.create_server(("127.0.0.1", 0)) as backend:
         page.call("REGISTER", "web", *backend.getsockname(), "ID", "a", "HOLDER", "h", "RENEW_TIMEOUT", 2)
         b.wait(lambda: b.texts(".counts") == ["1 of 1 served, 1 silent"])
-        assert b.texts("#overview h2") == ["1 service degraded"]
+        b.wait(lambda: b.texts("#overview h2") == ["1 service degraded, 1 server alert"])  # The host is silent too.
         assert "services   1: 1 partly healthy\n" in page.cli("status").stdout
         page.call("REGISTER", "web", *backend.getsockname(), "ID", "a", "HOLDER", "h", "RENEW_TIMEOUT", 60)
         b.wait(lambda: b.texts("#overview h2") == ["All services are healthy"])

@@ -1,5 +1,6 @@
 """Revoking or replacing a token ends what it has taken, and rotating one costs an honest client nothing."""
 
+import contextlib
 import json
 import os
 import socket
@@ -166,10 +167,14 @@ def revoke_at_terminal(site, answer):
     done = subprocess.run([site.s.client, "-s", f"{site.s.registry_host}:{site.s.registry_port}", "--token-file",
                            site.admin.path, "token", "revoke", "app"], stdin=terminal, stdout=terminal, stderr=terminal,
                           check=False)
-    output = os.read(master, 65536).decode()
-    os.close(master)
     os.close(terminal)
-    return done.returncode, output
+
+    output = b""
+    with contextlib.suppress(OSError):  # The kernel passes the output on in pieces, and reports its end as EIO.
+        while piece := os.read(master, 65536):
+            output += piece
+    os.close(master)
+    return done.returncode, output.decode()
 
 
 def test_revocation_names_a_forgotten_host_but_no_finished_one(site, start_agent):

@@ -15,7 +15,7 @@ import dns.rcode
 import dns.rrset
 import pytest
 
-from dns_client import extended_error, flags
+from dns_client import extended_error, flags, records
 from tools import Tool
 from upstream import ADDRESS, Upstream, drop, failed, found
 from waiting import TIMEOUT_S, sometimes, wait_until
@@ -350,7 +350,7 @@ def test_local_names_do_not_wait_for_dead_upstreams(server, dies):
     with Upstream(found if dies else drop) as u:
         s = forwarding(server, u, forward__timeout="1s")
         s.call("REGISTER", "web", "10.0.0.1", 80)
-        with s.dns.udp_socket() as flood:
+        with s.dns.udp_socket() as flood, s.dns.udp_socket() as local:  # A later socket could get the upstream's port.
             flood.setblocking(False)
             took, query = [], dns.message.make_query("n00000.example", "A").to_wire()
             for i in range(200):
@@ -359,7 +359,8 @@ def test_local_names_do_not_wait_for_dead_upstreams(server, dies):
                 for k in range(50):
                     flood.send(bytes([i, k]) + query[2:].replace(b"00000", b"%03d%02d" % (i, k)))
                 begin = time.monotonic()
-                assert s.query_records("web.service.local") == ["10.0.0.1"]
+                local.send(dns.message.make_query("web.service.local", "A").to_wire())
+                assert records(dns.message.from_wire(local.recv(512)), "A") == ["10.0.0.1"]
                 took.append(time.monotonic() - begin)
             assert sorted(took)[len(took) // 2] < 0.3  # a busy machine may delay some
         outcomes = ("answered", "failed", "overload_rejected", "displaced")
@@ -374,7 +375,7 @@ def test_unbound_as_the_upstream(server):
     with Upstream() as port:  # only to find a free port
         address, number = port.address, port.address.split(":")[1]
     s = server(options={"forward.upstreams": address}, files={})
-    records = "".join(f'  local-data: "many.example. 60 IN TXT \\"{i:03} {"x" * 100}\\""\n' for i in range(100))
+    many = "".join(f'  local-data: "many.example. 60 IN TXT \\"{i:03} {"x" * 100}\\""\n' for i in range(100))
     s.write("unbound.conf", f"""server:
   interface: 127.0.0.1
   port: {number}
@@ -387,7 +388,7 @@ def test_unbound_as_the_upstream(server):
   module-config: "iterator"
   local-zone: "example." static
   local-data: "www.example. 60 IN A 192.0.2.80"
-{records}remote-control:
+{many}remote-control:
   control-enable: no
 """)
     process = subprocess.Popen([unbound.program, "-d", "-c", s.path("unbound.conf")], env=unbound.env,
