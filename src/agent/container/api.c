@@ -33,11 +33,8 @@ static const char *after(const char *text, const char *prefix)
 
 bool api_id_is_valid(const char *id)
 {
-    const char *digits = after(id, "sha256:");
-    if (digits == NULL)
-        digits = id;
-    size_t len = strspn(digits, "0123456789abcdef");
-    return digits[len] == '\0' && len >= ID_DIGITS_MIN && len <= ID_DIGITS_MAX;
+    size_t len = strspn(id, "0123456789abcdef");
+    return id[len] == '\0' && len >= ID_DIGITS_MIN && len <= ID_DIGITS_MAX;
 }
 
 bool api_read_version(const json_t *response, struct api_version *out)

@@ -10,12 +10,12 @@
 
 #include "model/spec/check_spec.h"
 
-#define API_ID_SIZE 72 /* buffer size for "sha256:" and 64 digits */
+#define API_ID_SIZE 65 /* buffer size for 64 digits */
 #define API_SIGINT  2
 #define API_SIGKILL 9
 #define API_SIGTERM 15
 
-/* Returns whether `id` is a container's or an image's ID, and thus safe as a part of a URL. */
+/* Returns whether `id` is a container's ID, and thus safe as a part of a URL. */
 bool api_id_is_valid(const char *id);
 
 struct api_version {

@@ -508,7 +508,7 @@ static void on_inspected(struct inspection *i, int rc, const char *reason)
         container_name(i->container, c->name);
     if (c->inherited == NULL)
         c->inherited = json_incref(i->inherited);
-    if (i->container != NULL && !c->has_exited)
+    if (i->container != NULL && !c->has_exited) /* If it stayed, a missing image would be fetched for ever. */
         set_exit_record(c, NULL);
 
     bool is_wanted = true;
@@ -594,6 +594,7 @@ void container_handle_event(struct container *c, const struct api_event *event)
     }
 
     if (event->action == API_CREATED || event->action == API_STARTED) {
+        /* Not subscribed_s: at boot, a container may start and crash before the agent connects. */
         bool is_replayed = clock_mono_ms() - time_of(event) > EVENT_DELAY_MAX_MS;
         c->is_unseen = !c->is_put && !is_replayed;
     } else if (event->action == API_SIGNALED) {

@@ -72,7 +72,7 @@ static void test_version(void **state)
 static void test_ids(void **state)
 {
     assert_true(api_id_is_valid("0123456789ab"));
-    assert_true(api_id_is_valid("sha256:" ID ID ID ID));
+    assert_true(api_id_is_valid(ID ID ID ID));
     assert_false(api_id_is_valid("0123456789a"));
     assert_false(api_id_is_valid(ID ID ID ID "0"));
     assert_false(api_id_is_valid(ID "/../../info"));
