@@ -603,6 +603,23 @@ static void a_node_that_has_just_restarted_notices_a_death(struct trial *t)
     }
 }
 
+/* etcd still has the session of the crashed process, but the peers cannot report to the new one. */
+static void a_node_that_has_just_crashed_notices_a_death(struct trial *t)
+{
+    for (unsigned k = 1; k <= 3; k++) {
+        start_over(t);
+        start_four_web_hosts(t);
+        lose_etcd(t, ETCD_FULL);
+        begin(t, SERVER_CRASHES, SERVER(1));
+        end(t, SERVER_CRASHES, SERVER(1));
+        expect_until(t, 4 * SECOND, "web", FOUR_HOSTS);
+
+        begin(t, HOST_DIES, HOST(k));
+        expect_within(t, 13 * SECOND, "web", FOUR_HOSTS & ~HOST(k));
+        expect_until(t, LONG_MS, "web", FOUR_HOSTS & ~HOST(k));
+    }
+}
+
 /* The restarted node has a session again before the nodes know that etcd has space, and before the owners report. */
 static void only_a_live_host_returns_with_etcd(struct trial *t)
 {
@@ -807,6 +824,7 @@ static const struct outcome {
     {NAMED(failing_newcomers_are_not_served), EVERYWHERE},
     {NAMED(a_full_etcd_is_like_one_that_is_down), IN_CLUSTER},
     {NAMED(a_node_that_has_just_restarted_notices_a_death), IN_CLUSTER},
+    {NAMED(a_node_that_has_just_crashed_notices_a_death), IN_CLUSTER},
     {NAMED(only_a_live_host_returns_with_etcd), IN_CLUSTER},
     {NAMED(a_host_returns_just_after_etcd), IN_CLUSTER},
     {NAMED(a_backend_returns_while_etcd_is_full), IN_CLUSTER},

@@ -18,6 +18,12 @@ static unsigned count_failed_nodes(const struct membership *m)
     return n_failed;
 }
 
+/* After a crash, etcd still has the session of the previous process, which does not count. */
+static bool has_own_session(const struct membership *m)
+{
+    return session_status(m)->had_key && node_has_session(node_of_info(m, NULL));
+}
+
 void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64_t settling_ms)
 {
     bool has_working_peer = cluster_store_progress(s->deps->store).feeder != NULL; /* The clients renew there. */
@@ -36,7 +42,7 @@ void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64
     s->hears_any = false;
     s->has_etcd = !lacks_etcd;
     bool was_deaf = was_listening && s->is_deaf; /* A session does not make up for what it has missed. */
-    s->is_deaf = is_full && (was_deaf || !node_has_session(node_of_info(s->deps->membership, NULL)));
+    s->is_deaf = is_full && (was_deaf || !has_own_session(s->deps->membership));
     s->has_failed_nodes = count_failed_nodes(s->deps->membership) > 1;
     s->settled_ms = s->until_ms + settling_ms;
 }
