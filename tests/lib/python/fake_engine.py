@@ -338,7 +338,9 @@ class FakeEngine:
             return self._list(query)
         if path.startswith("/networks/"):
             return self.network
-        for container in list(self.containers.values()):
+        with self.lock:  # A test that holds it makes several changes at once.
+            containers = list(self.containers.values())
+        for container in containers:
             if path == f"/containers/{container.id}/json":
                 container.n_inspections += 1
                 container.unlock.wait()
