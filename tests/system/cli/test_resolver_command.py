@@ -201,6 +201,29 @@ def test_containers_resolve_if_their_bridge_is_masqueraded(site, host):
     assert site.resolves(WEB, prefix=in_container)
 
 
+def test_a_host_without_containers_needs_no_working_link(site, host):
+    host.run("ip rule add to 169.254.80.53 blackhole")
+    host.run(ENABLE)
+    assert host.run(f"{ENABLE} 2>&1") == "Nothing has changed.\n"
+
+    host.run("systemctl stop rollcall-veth")
+    assert_all_resolve(site)
+
+
+def test_presets_leave_the_resolver_as_it_is(site, host):
+    def apply_presets():
+        host.run("systemctl preset-all")
+        return host.attempt("systemctl is-enabled rollcall-relay rollcall-resolver").stdout.split()
+
+    host.run("rm -rf {/etc,/lib,/usr/local/lib}/systemd/system-preset")
+    site.write("/usr/lib/systemd/system-preset/80-rollcall.preset",
+               Path(source_path("contrib/systemd/80-rollcall.preset")).read_text())
+    for event, state in [(ENABLE, "enabled"), ("rm /etc/systemd/system-preset/*; rollcall resolver upgrade", "enabled"),
+                         (DISABLE, "disabled")]:
+        host.run(event)
+        assert apply_presets() == [state, state], event
+
+
 def test_a_resolver_that_cannot_start_takes_no_name_away(site, host):
     spoil = f"mkdir -p {host.etc}/resolver/conf.d; echo nonsense >{host.etc}/resolver/conf.d/own.conf"
     host.run(spoil)
