@@ -6,18 +6,17 @@
 #include "daemon/file_alert.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "base/io/clock.h"
 #include "base/io/timer.h"
 #include "base/minmax.h"
 #include "daemon/server.h"
+#include "platform/net/hostnet/module.h"
 
 #define REMEDY          "see `sudo rollcall doctor` or the log on the server's host"
 #define START_WILL_FAIL "is invalid or unreadable, so the next start will fail; " REMEDY
-#define NEEDS_AGENT                                                                                                    \
-    "needs the agent for a script check, but none on the server's host serves it; see the agent's log there, or "      \
-    "start it: sudo systemctl enable --now rollcall-agent"
-#define PAUSE_FACTOR 200 /* Loading blocks the control thread, so a pause this many times as long follows it. */
+#define PAUSE_FACTOR    200 /* Loading blocks the control thread, so a pause this many times as long follows it. */
 
 static void load_files_again(struct server *s)
 {
@@ -66,6 +65,18 @@ void file_alert_start(struct server *s)
     judge(s);
 }
 
+static void describe_unserved(const char *file, const struct default_address *own, char *out, size_t cap)
+{
+    char first_step[ERR_TEXT_MAX] = "see the agent's log there, or";
+    if (!own->is_configured && strcmp(own->text, own->for_local_clients) != 0) /* The agent would use loopback. */
+        snprintf(first_step, sizeof(first_step),
+                 "first set [registry] services_address = %.45s and reload rollcalld, and then", own->text);
+    snprintf(out, cap,
+             "%.120s needs the agent for a script check, but none on the server's host serves it; %.140s start the "
+             "agent: sudo systemctl enable --now rollcall-agent",
+             file, first_step);
+}
+
 void file_alert_self_check(struct server *s)
 {
     struct file_alert *a = &s->file_alert;
@@ -83,7 +94,7 @@ void file_alert_self_check(struct server *s)
     if (a->reason.code != 0) {
         c.reason = a->reason.text;
     } else if (status.unserved_file != NULL) {
-        snprintf(text, sizeof(text), "%.120s " NEEDS_AGENT, status.unserved_file);
+        describe_unserved(status.unserved_file, &s->network->address, text, sizeof(text));
         c.reason = text;
         c.is_tentative = !a->has_waited; /* Also at startup, because the agent starts after the server. */
     }

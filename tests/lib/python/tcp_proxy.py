@@ -1,4 +1,4 @@
-"""A TCP proxy on loopback that can refuse its clients or slow them down."""
+"""A TCP proxy that can refuse its clients or slow them down."""
 
 import socket
 import threading
@@ -6,7 +6,7 @@ import time
 
 
 class TcpProxy:
-    def __init__(self, server):
+    def __init__(self, server, host="127.0.0.1"):
         """`server` is a pair of address and port."""
         self.server, self.sockets = server, []
         self.is_blocked = False
@@ -16,8 +16,8 @@ class TcpProxy:
         self.last_reply = b""  # The latest data from the server.
         self.held = None  # After hold(): what the clients have sent, by connection to the server.
         self.lock = threading.Lock()
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.address = "127.0.0.1:%d" % self.listener.getsockname()[1]
+        self.listener = socket.create_server((host, 0))
+        self.address = "%s:%d" % self.listener.getsockname()
         threading.Thread(target=self._accept, daemon=True).start()
 
     def __enter__(self):

@@ -2,13 +2,16 @@
 
 import json
 import os
+import re
 import signal
 
 import pytest
 
 from agent_site import catch_up, put, served, wait_served
+from dns_client import DnsClient
 from listing import listed
 from ports import free_port
+from tcp_proxy import TcpProxy
 from waiting import stays, wait_until
 
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="needs root"), pytest.mark.seconds(90)]
@@ -108,6 +111,40 @@ def test_the_agent_takes_over_without_a_gap_and_nothing_old_returns(server, star
 
     put(files, "site.json", [WEB, CACHE, DB])
     wait_until(lambda: all_served(s) and not unserved(s))
+
+
+def agent_advice(s):
+    return next((json.dumps(f) for f in json.loads(s.doctor("--json")) if f["state"] == "error" and REMEDY in str(f)))
+
+
+@pytest.mark.parametrize("source", [agent_advice, pytest.param(alert, marks=pytest.mark.extended)])
+def test_the_advice_keeps_the_address_behind_another_name_server(server, start_agent, start_network, files, source):
+    network = start_network(2)
+    own = network[0].address
+    put(files, "site.json", [{"name": "web"}, DB])
+    s = server(config="", options={"registry.services_dir": files})
+    add_script(s, files, {"name": "web"})
+    wait_until(lambda: unserved(s))
+
+    advice = str(wait_until(lambda: source(s)))
+    if option := re.search(r"services_address = [\d.]+", advice[:advice.index(REMEDY)]):
+        s.write("rollcalld.conf", f"[registry]\n{option[0]}\n")
+        s.signal(signal.SIGHUP)
+        wait_until(lambda: "services_address" not in str(source(s)))
+    start_agent(s)
+    wait_until(lambda: owners(s, "web") == ["agent"])
+
+    with TcpProxy((s.dns.host, s.dns.port), own) as name_server, network[1]:
+        assert DnsClient(name_server.address).query_records(s.name("web"), tcp=True) == [own]
+
+
+@pytest.mark.parametrize("options", [{"dns.listen": "0.0.0.0:53"}, {"registry.services_address": "10.0.0.9,fd00::9"}])
+def test_only_a_server_on_loopback_asks_for_an_address(server, start_network, files, options):
+    start_network(1)
+    s = server(options={"registry.services_dir": files, **options})
+    add_script(s, files)
+    wait_until(lambda: unserved(s))
+    assert "services_address" not in agent_advice(s)
 
 
 def test_a_script_in_another_file_counts_and_a_deleted_file_leaves(server, files):
