@@ -17,9 +17,7 @@
 
 #define SETTLE_MS 10000 /* how long an instance must have lasted if a crash loop is likely */
 
-static const char closed_port[] =
-    "its port refuses connections; if UDP, a redirect or a firewall is the cause, give it "
-    "a check or the metadata " PORT_CHECK_KEY "=no";
+static const char closed_port[] = "its port refuses connections; unless it has crashed, see drain in rollcall(1)";
 
 /* Some instances of a listing, which it borrows. */
 struct instance_subset {
@@ -202,7 +200,7 @@ static const char *examine_released(struct assessment *a, const struct reply *li
     const struct reply *check = find_failed_check(instance);
 
     if (obstacle == closed_port)
-        CSTR_COPY(target->failure, "its port has refused a connection");
+        CSTR_COPY(target->failure, DISRUPTION_REFUSED);
     else if (check != NULL)
         snprintf(target->failure, sizeof(target->failure), "%s: %s", reply_field_text(check, "check", ""),
                  reply_field_text(check, "output", "failed"));

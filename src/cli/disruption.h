@@ -24,6 +24,8 @@ struct disruption_scope {
     uint64_t start_ms; /* the clock_mono_ms at which the command began */
 };
 
+#define DISRUPTION_REFUSED "its port has refused a connection, so it has probably crashed or restarted"
+
 struct disruption_target {
     char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];
     bool is_up;

@@ -48,10 +48,7 @@ static int verify_ports(struct disruption *watched)
             continue;
         enum failure_kind failure = port_check_connect(&target->port, INSTANCE_PORT_TIMEOUT_MS);
         if (failure == FAILURE_REFUSED && target->was_open)
-            return fail(
-                target,
-                "its port has refused a connection; if a firewall limits their rate, set the metadata " PORT_CHECK_KEY
-                "=no");
+            return fail(target, DISRUPTION_REFUSED);
         target->was_open |= failure == FAILURE_NONE;
         target->has_port = target->was_open || failure != FAILURE_TIMEOUT;
     }

@@ -1,6 +1,7 @@
 """`rollcall drain --wait` stops a bad release at the first host, and knows a host by its name."""
 
 import json
+import re
 import signal
 import socket
 from pathlib import Path
@@ -72,6 +73,20 @@ def test_a_quick_restart_does_not_hide_a_crash(site, checks, is_remote):
     assert done.returncode == REFUSED and "web did not keep working" in done.stderr
 
 
+def test_a_crash_is_called_one(server):
+    s = server()
+    words = "drain", "web", "one", "--off", *NO_WAIT
+    with socket.create_server((ONE, 0)) as program:
+        s.call("REGISTER", "web", *program.getsockname(), "ID", "one")
+        with CliProcess(s, *words, "--min-healthy", "1h") as release:
+            release.wait_error("keeps working")
+            program.close()
+            assert release.end() == REFUSED
+            errors = release.stderr(), s.cli(*words, check=False).stderr
+    for error in errors:
+        assert "crashed" in error and not re.search("firewall|port-check|min-healthy 0", error)
+
+
 @pytest.mark.parametrize("failure", ["REPORT web one CRITICAL full", "DEREGISTER web one", "DRAIN web one"])
 def test_the_first_failure_of_any_released_instance_ends_the_wait(server, failure):
     s = server()
@@ -117,7 +132,7 @@ def test_an_instance_without_a_check_works_only_while_its_port_is_open(server, c
     s = server()
     register_reported(s, "one")
     s.call("REGISTER", "web", TWO, closed_port, "ID", "two", "PRIORITY", 1)
-    assert CLOSED in obstacle(s, "web", "one") and "rollcall-port-check=no" in obstacle(s, "web", "one")
+    assert CLOSED in obstacle(s, "web", "one")
     refusal = s.cli("drain", "web", "two", "--off", *NO_WAIT, check=False).stderr
     assert CLOSED in refusal and "--except web" in refusal
     assert instance(s, "web", "two")["state"] == "passing"
