@@ -24,6 +24,8 @@
 #define MAX_WAIT_DEFAULT_MS    300000
 #define MIN_HEALTHY_DEFAULT_MS 10000
 #define POLL_MS                500
+#define HOST_ADVICE            "give the host's address, or its name in `rollcall hosts`"
+#define NO_MATCH               "drained, but no instance matches"
 
 enum {
     KEY_OFF = 1,
@@ -330,6 +332,11 @@ static int drain_self(struct cli *cli, const struct drain_request *request, stru
     return status;
 }
 
+static bool is_host_unknown(const struct drain_request *request)
+{
+    return request->host != NULL && !request->scope.is_self && !request->scope.host.is_known;
+}
+
 /* Prints the outcome of the command. `result` is the server's reply. After --off for a host, it is nonzero if the host
  * was drained. Otherwise it is the number of seconds until cached DNS responses have expired. */
 static void print_result(const struct cli *cli, const struct drain_request *request, long long result, bool is_safe)
@@ -339,9 +346,11 @@ static void print_result(const struct cli *cli, const struct drain_request *requ
         printf("{\"removed\":%s}\n", result != 0 ? "true" : "false");
     else if (cli->is_json)
         printf("{\"safe_s\":%lld}\n", result);
+    else if (request->is_off && result == 0 && is_host_unknown(request))
+        puts("no drain has ended; " HOST_ADVICE);
     else if (request->is_off)
         printf("no longer draining; %s instance is served if it is healthy\n", request->host != NULL ? "each" : "the");
-    else if (is_safe)
+    else if (is_safe && !is_host_unknown(request))
         printf("draining, safe to stop in %llds\n", result);
     else
         printf("draining, cached responses expire in %llds\n", result);
@@ -394,7 +403,7 @@ static int change_at_once(struct cli *cli, struct drain_request *request)
         return CLI_OK;
     while (clock_mono_ms() < safe_ms)
         (void)poll(NULL, 0, clock_left_ms(safe_ms));
-    print_success(cli, "safe to stop");
+    print_success(cli, is_host_unknown(request) ? NO_MATCH : "safe to stop");
     return CLI_OK;
 }
 
@@ -439,6 +448,8 @@ static int give_up(const struct drain_request *request, const char *awaited)
 {
     char limit[DURATION_TEXT_MAX];
     cli_fail(CLI_REFUSED, "gave up after %s of waiting for %s", duration_format(request->max_wait_ms, limit), awaited);
+    if (is_host_unknown(request)) /* It may still be drained under another name. */
+        return CLI_REFUSED;
     return cli_fail(CLI_REFUSED, request->is_off ? "the drain has ended all the same" : "nothing was drained");
 }
 
@@ -539,7 +550,7 @@ static int try_drain(struct cli *cli, struct drain_request *request, const struc
         fprintf(cli->is_json ? stderr : stdout, "drained; now empty or without a working instance: %s\n",
                 buf_cstr(&after.emptied));
     else if (*is_done && after.n_targets == 0 && !request->scope.is_self)
-        print_success(cli, "drained, but no instance matches");
+        print_success(cli, NO_MATCH);
     else if (*is_done)
         print_success(cli, "safe to stop");
     disruption_fini(&after);
@@ -609,9 +620,8 @@ static int find_host(struct cli *cli, struct drain_request *request, bool is_gua
         return status;
     if (!request->is_off)
         return cli_fail(CLI_REFUSED,
-                        "%s matches no instance, agent or node that this token can see, so nothing was drained; see "
-                        "`rollcall hosts`, or add --force",
-                        request->host);
+                        "%s matches no instance, agent or node that this token can see, so nothing was drained; %s",
+                        request->host, HOST_ADVICE);
     if (!host_name_is_valid(request->host))
         return CLI_OK;
 

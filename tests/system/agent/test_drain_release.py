@@ -10,11 +10,14 @@ import pytest
 
 import hosts
 from agent_site import put, served, wait_served, wait_states
+from certificates import write_secret
 from cli_process import CliProcess
+from dns_client import DnsClient
 from fake_engine import FakeEngine
 from listing import instance, listed
 from ports import free_port
 from source_tree import source_path
+from tcp_proxy import TcpProxy
 from waiting import wait_until
 from web_site import CHECKS, PORT, WebSite
 
@@ -207,6 +210,11 @@ def start_named_agent(site, host, name, *services):
     return agent
 
 
+def served_to(host, s, service):
+    with TcpProxy((s.dns.host, s.dns.port), SERVER) as name_server, host:
+        return sorted(DnsClient(name_server.address).query_records(s.name("all", service), tcp=True))
+
+
 def drained_hosts(s):
     return [override["host"] for override in json.loads(s.cli("ls", "--overrides", "--json").stdout)]
 
@@ -262,10 +270,27 @@ def test_an_unknown_host_is_drained_only_without_the_guard(server, host):
     for only in (), ("--only", "web"):
         assert "matches no instance, agent or node" in obstacle(s, "--host", host, *only)
     assert drained_hosts(s) == []
-    s.cli("drain", "--host", host, "--force")
+    assert "safe to stop" not in s.cli("drain", "--host", host, "--force").stdout
     assert drained_hosts(s) == [host]
-    s.cli("drain", "--host", host, "--off")
+    assert "no longer draining" in s.cli("drain", "--host", host, "--off").stdout
     assert drained_hosts(s) == [] and obstacle(s, "--self") == ""
+
+
+def test_the_advice_for_a_full_name_leads_to_the_drain(site):
+    [s] = site.servers
+    for host, name in (A, "app1"), (B, "app2"):
+        site.listen(host, PORT)
+        start_named_agent(site, host, name, {"name": "web", "port": PORT})
+    wait_served(s, "web", A, B)
+    advice = obstacle(s, "--host", "app1.corp.example")
+    assert "its name in `rollcall hosts`" in advice and "--force" not in advice
+
+    [name] = [row.split()[0] for row in s.cli("hosts").stdout.splitlines() if A in row]
+    assert s.cli("drain", "--host", name, "--wait").stdout.endswith("\nsafe to stop\n")
+    for wait in (), NO_WAIT:
+        done = s.cli("drain", "--host", "app1.corp.example", "--off", *wait, check=False)
+        assert "no drain has ended" in done.stdout and "has ended" not in done.stderr
+    assert served_to(site.hosts[B], s, "web") == [B]
 
 
 def test_a_host_whose_only_instance_has_crashed_can_be_rolled_back(server):
