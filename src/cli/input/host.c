@@ -45,8 +45,29 @@ static int find_instance(struct cli *cli, const char *key, const char *except, b
     return CLI_OK;
 }
 
-/* Gives `out` the address and the TOKEN@HOST of the agent that has this name, or is on the node with it. */
-static int find_agent(struct cli *cli, const char *name, bool is_node, struct host_keys *out)
+/* Gets an agent's TOKEN@HOST in the canonical spelling, which is the same for the successors of a token. */
+static char *keeper_of(const struct reply *agent, char out[ADDRESS_TEXT_MAX])
+{
+    struct override_host parsed;
+    snprintf(out, ADDRESS_TEXT_MAX, "%s@%s", reply_field_text(agent, "token", ""),
+             reply_field_text(agent, "client", ""));
+    return override_host_parse(out, &parsed, NULL) == 0 ? strcpy(out, parsed.text) : out;
+}
+
+/* Returns true if an agent at another address has this TOKEN@HOST too, as behind NAT. */
+static bool is_keeper_shared(const struct reply *hosts, const char *keeper, const char *address)
+{
+    char other[ADDRESS_TEXT_MAX];
+    for (size_t i = 0; i < hosts->n; i++)
+        if (strcmp(keeper_of(&hosts->items[i], other), keeper) == 0 &&
+            strcmp(reply_field_text(&hosts->items[i], "address", ""), address) != 0)
+            return true;
+    return false;
+}
+
+/* Gives `out` the address and the TOKEN@HOST of the agent that has this name, or is on the node with it. Sets
+ * *is_shared if the latter selects another host too. */
+static int find_agent(struct cli *cli, const char *name, bool is_node, struct host_keys *out, bool *is_shared)
 {
     struct reply hosts;
     int status = cli_request(cli, (const char *const[]){"HOSTS"}, 1, REPLY_LIST, &hosts);
@@ -64,7 +85,8 @@ static int find_agent(struct cli *cli, const char *name, bool is_node, struct ho
             status = cli_fail(CLI_REFUSED, "both %s and %s are named %s; give one of these addresses", out->items[0],
                               address, name);
         CSTR_COPY(out->items[0], address);
-        snprintf(out->items[1], sizeof(out->items[1]), "%s@%s", reply_field_text(agent, "token", ""), client);
+        keeper_of(agent, out->items[1]);
+        *is_shared = is_keeper_shared(&hosts, out->items[1], address);
         out->n = 2;
     }
     reply_fini(&hosts);
@@ -75,7 +97,8 @@ int host_keys_find(struct cli *cli, const char *host, bool wants_all, struct hos
 {
     *out = (struct host_keys){.n = 0};
     bool is_node = is_listed(cli, "NODES", "name", host);
-    int status = host_name_is_valid(host) ? find_agent(cli, host, is_node, out) : CLI_OK;
+    bool is_shared = false;
+    int status = host_name_is_valid(host) ? find_agent(cli, host, is_node, out, &is_shared) : CLI_OK;
     bool is_agent = out->n > 0;
 
     /* A drain of the address alone can be ended by that address too. */
@@ -84,6 +107,11 @@ int host_keys_find(struct cli *cli, const char *host, bool wants_all, struct hos
         status = find_instance(cli, out->items[1], out->items[0], &needs_keeper);
     if (is_agent && !needs_keeper)
         out->n--;
+    if (status == CLI_OK && is_shared && needs_keeper && !wants_all)
+        return cli_fail(CLI_REFUSED,
+                        "%s and another host both connect as %s, so nothing was drained; use --host %s, and drain its "
+                        "instances at other addresses by their IDs",
+                        host, out->items[1], out->items[0]);
 
     bool is_in_use = is_node;
     if (status == CLI_OK)

@@ -247,6 +247,48 @@ def test_a_name_covers_what_its_agent_has_at_other_addresses(site):
     assert drained_hosts(s) == []
 
 
+@pytest.mark.parametrize("token, is_shared", [("app", True), ("app.2", True), ("other", False)])
+def test_a_name_never_drains_another_host_behind_nat(start_network, server, start_agent, tmp_path, token, is_shared):
+    network = start_network(3)
+    tokens = write_secret(tmp_path / "tokens", "".join(f"{t} {t}-secret admin\n" for t in {"app", token}))
+    s = server(options={"access.tokens": tokens})
+    as_app = "--token-file", write_secret(tmp_path / "app", "app-secret")
+    put(tmp_path / "services.d", "web.json", {"name": "web", "port": PORT})
+
+    with TcpProxy((s.registry_host, s.registry_port), SERVER) as nat:
+        for host, name, own in (network[1], "app1", "app"), (network[2], "app2", token):
+            with host:
+                start_agent(None, "--server", nat.address, "--token-file",
+                            write_secret(tmp_path / name, f"{own}-secret"), through=hosts.named(name))
+        wait_until(lambda: served(s, "web") == [A, B] and s.cli(*as_app, "hosts").stdout.count("app") == 2)
+
+        done = s.cli(*as_app, "drain", "--host", "app1", check=False)
+        assert done.returncode == (REFUSED if is_shared else 0)
+        if is_shared:
+            assert served(s, "web") == [A, B]
+            s.cli(*as_app, "drain", *re.search(r"--host [\d.]+", done.stderr)[0].split())
+        assert served_to(network[2], s, "web") == [B]
+
+        [keeper] = {i["keeper"] for i in json.loads(s.cli(*as_app, "ls", "web", "--json").stdout) if i["address"] == A}
+        s.cli(*as_app, "drain", "--host", keeper)  # as 3.0.0 did
+        s.cli(*as_app, "drain", "--host", "app1", "--off")
+        assert served(s, "web") == [A, B]
+
+
+def test_the_former_and_further_agents_of_a_host_are_no_other_hosts(site):
+    [s] = site.servers
+    db = {"name": "db", "address": "172.17.0.2"}
+    start_named_agent(site, A, "old", db).stop()
+    start_named_agent(site, A, "app1", db).stop()
+    start_named_agent(site, A, "app1", db)
+    with site.hosts[A]:
+        site.start_agent(s, through=hosts.named("further"))
+    wait_until(lambda: len(json.loads(s.cli("hosts", "--json").stdout)) == 3)
+    wait_served(s, "db", "172.17.0.2")
+    s.cli("drain", "--host", "app1")
+    assert served(s, "db") == []
+
+
 def test_off_waits_for_a_name_that_has_yet_to_register(site):
     [s] = site.servers
     site.listen(A, PORT)
