@@ -5,6 +5,7 @@
 #include "base/io/trust.h"
 
 #include <errno.h>
+#include <libgen.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -116,7 +117,18 @@ static bool is_own_link(const struct stat *st)
     return st->st_uid == number_at_start(cstr_or_empty(getenv("SUDO_UID")));
 }
 
-int trust_resolve(const char *path, char out[PATH_MAX], struct err *e)
+/* The rule of fs.protected_symlinks. `st` describes the link. */
+static bool is_unprotected_link(const char *path, const struct stat *st)
+{
+    char copy[PATH_MAX];
+    struct stat directory;
+    if (stat(dirname(strcpy(copy, path)), &directory) != 0)
+        return false;
+    bool is_shared = (directory.st_mode & S_ISVTX) != 0 && (directory.st_mode & S_IWOTH) != 0;
+    return !is_shared || st->st_uid == geteuid() || st->st_uid == directory.st_uid;
+}
+
+int trust_resolve(const char *path, enum trusted_links trusted, char out[PATH_MAX], struct err *e)
 {
     struct path_walk w = {.n_links = 0};
     if (strlen(path) >= sizeof(w.rest))
@@ -130,7 +142,8 @@ int trust_resolve(const char *path, char out[PATH_MAX], struct err *e)
         rc = descend(&w, e);
         if (rc != 0 || lstat(w.done, &st) != 0 || !S_ISLNK(st.st_mode))
             continue;
-        if (!is_own_link(&st))
+        bool is_trusted = trusted == TRUST_OWN_LINKS ? is_own_link(&st) : is_unprotected_link(w.done, &st);
+        if (!is_trusted)
             return err_set(e, ERR_BADARG, "%.120s is another user's symbolic link; use a path without it", w.done);
         rc = follow(&w, e);
     }

@@ -11,8 +11,12 @@
  * on the way belong to root or to this process's user, and neither their group nor others can write them. A sticky
  * directory, such as /tmp, may be writable unless it holds the file itself. Otherwise returns ERR_BADARG. */
 int trust_verify(const char *path, const struct stat *opened, struct err *e) MUST_CHECK;
-/* Resolves the symbolic links in `path`, which need not exist. Returns 0, or ERR_BADARG if one of them belongs neither
- * to root, nor to this process's user, nor to the user who has run it with sudo. */
-int trust_resolve(const char *path, char out[PATH_MAX], struct err *e) MUST_CHECK;
+
+enum trusted_links {
+    TRUST_OWN_LINKS,         /* those of root, of this process's user, and of the user who has run it with sudo */
+    TRUST_UNPROTECTED_LINKS, /* in a directory such as /tmp, only those of its owner and of this process's user */
+};
+/* Resolves the symbolic links in `path`, which need not exist. Returns 0, or ERR_BADARG if one is not trusted. */
+int trust_resolve(const char *path, enum trusted_links trusted, char out[PATH_MAX], struct err *e) MUST_CHECK;
 
 #endif

@@ -187,7 +187,8 @@ int cli_cmd_backup(struct cli *cli, struct args *a)
             return cli_usage(cli, "--rotate needs a directory, not standard output");
         x.path = NULL;
     } else {
-        if (trust_resolve(x.path, path, &e) != 0) /* The directory or the copy of the old file would come first. */
+        /* The directory or the copy of the old file would come first. */
+        if (trust_resolve(x.path, TRUST_OWN_LINKS, path, &e) != 0)
             return cli_fail_err(&e);
         cli->client.interrupt_fd = signals_block(); /* A signal would leave a partial temporary file behind. */
     }

@@ -19,7 +19,6 @@
 #include <unistd.h>
 
 #include "base/io/trust.h"
-#include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "base/xalloc.h"
 
@@ -51,17 +50,14 @@ static char *temporary_name(const char *path)
 static int open_temporary(struct output *o, const char *path, struct err *e)
 {
     struct stat st;
-    if (stat(path, &st) == 0 && !S_ISREG(st.st_mode))
+    bool exists = stat(path, &st) == 0;
+    if (exists && !S_ISREG(st.st_mode))
         return err_set(e, ERR_BADARG, "cannot replace %s: not a regular file; use - for standard output", path);
 
     char resolved[PATH_MAX];
-    if (o->is_secret) {
-        if (trust_resolve(path, resolved, e) != 0)
-            return ERR_BADARG;
-    } else if (realpath(path, resolved) == NULL) {
-        CSTR_COPY(resolved, path);
-    }
-    o->path = xstrdup(resolved);
+    if (trust_resolve(path, o->is_secret ? TRUST_OWN_LINKS : TRUST_UNPROTECTED_LINKS, resolved, e) != 0)
+        return ERR_BADARG;
+    o->path = xstrdup(exists || o->is_secret ? resolved : path); /* Another user's dangling link creates no file. */
 
     o->temporary = temporary_name(o->path);
     int fd = mkostemp(o->temporary, O_CLOEXEC);

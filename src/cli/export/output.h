@@ -33,7 +33,7 @@ struct output_serial {
 };
 
 /* Creates the temporary file. A secret output always replaces the file, belongs to this user, and has mode 0600.
- * Returns 0, ERR_UNAVAILABLE, or ERR_BADARG if `path` is not a regular file or, for a secret, fails trust_resolve. */
+ * Returns 0, ERR_UNAVAILABLE, or ERR_BADARG if `path` is not a regular file or fails trust_resolve. */
 int output_begin(struct output *o, const char *path, bool is_secret, struct err *e) MUST_CHECK;
 /* Appends to the temporary file. After a failure, further writes are ignored, and output_commit reports the error. */
 void output_write(struct output *o, const void *data, size_t len);

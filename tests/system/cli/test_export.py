@@ -11,6 +11,7 @@ import pytest
 from resp_client import RespClient
 
 REFUSED, USAGE, UNREACHABLE, TOO_FEW = 1, 2, 3, 4
+OTHER_USER = 4711
 
 
 @pytest.fixture(scope="module")
@@ -282,6 +283,30 @@ def test_failed_export_leaves_the_file_unchanged(server):
 
 
 @pytest.mark.invariant
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.parametrize("path", ["file", "directory/victim", "../own", "dangling"])
+@pytest.mark.parametrize("mode, directory_owner, link_owner, is_refused", [
+    (0o1777, 0, OTHER_USER, True), (0o1777, OTHER_USER, OTHER_USER, False), (0o1777, OTHER_USER, 0, False),
+    (0o777, 0, OTHER_USER, False), (0o1775, 0, OTHER_USER, False)])
+def test_links_follow_the_rule_of_protected_symlinks(idle, tmp_path, monkeypatch, path, mode, directory_owner,
+                                                     link_owner, is_refused):
+    shared, victim = tmp_path / "shared", tmp_path / "victim"
+    victim.write_text("precious")
+    shared.mkdir()
+    os.chown(shared, directory_owner, -1)
+    shared.chmod(mode)
+    monkeypatch.chdir(shared)
+    for link, target in ("file", victim), ("directory", ".."), ("dangling", "../new"):
+        os.symlink(target, link)
+        os.lchown(link, link_owner, -1)
+    os.symlink("shared/file", "../own")
+
+    done = idle.cli("export", "--format", "hosts", "--min-instances", 0, "--output", path, check=False)
+    assert (done.returncode != 0) == ("another user's symbolic link" in done.stderr) == is_refused, done.stderr
+    assert (victim.read_text() == "precious") == (is_refused or path == "dangling")
+    assert not os.path.exists("../new")
+
+
 def test_password_is_required(server, tmp_path):
     password = tmp_path / "password"
     password.write_text("sesame\n")
