@@ -613,6 +613,11 @@ is_working_server() { # ADDRESS
     [ -z "$is_forced" ] && is_among "$1" "${servers[*]}" && member_responds "$1"
 }
 
+advise_new_invitations() {
+    conclude "Stored invitations and images know only the servers of their time." \
+        "Create them again once the new servers have joined."
+}
+
 remove_known_host() { # after find_host
     local is_working=''
     if [ "$known_role" = server ] && [ "$known_state" != invited ] && [ ! -e "$ca_key" ]; then
@@ -628,6 +633,7 @@ remove_known_host() { # after find_host
     [ "$known_role" != server ] || step "remove the etcd member $known_name" remove_member "$known_address"
     [ "$known_role" != server ] || step "update this host's list of servers" follow_servers
     [ -n "$is_dry_run" ] || update_known_hosts
+    [ "$known_role" != server ] || advise_new_invitations
 }
 
 # The leases would expire and raise alerts. While the token is valid, an agent would register the instances again.
@@ -829,6 +835,7 @@ First finish with sudo rollcall cluster ca switch and retire, or else start agai
         step "start $unit again, which this host used before" start_unit "$unit"
     done
     conclude "$name has left the cluster.$advice"
+    [ -z "$others_remain" ] || advise_new_invitations
     ! runs_node || conclude "rollcalld has its earlier registrations and settings again, and no token that was added since."
     [ -z "$(ls -A $backups 2>/dev/null)" ] || conclude "The backups in $backups are kept, and contain secrets."
 }

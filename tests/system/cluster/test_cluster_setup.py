@@ -490,7 +490,7 @@ def test_hosts_join_and_leave(boot):
     assert web1.resolve(a, "db") == [] and "db" not in a.run("rollcall silence").stdout
 
     for host in web1, b:
-        host.run("rollcall cluster leave")
+        assert ("Stored invitations" in host.run("rollcall cluster leave").stderr) == (host is b)
         assert not host.path(host.state).exists()
     a.wait_for_servers("a")
     assert valid_tokens(a) == ["admin-a", "host-a"]
@@ -518,6 +518,7 @@ def test_a_stolen_server_loses_all_access(boot):
     wait_until(lambda: "planted" in b.run("rollcall ls").stdout)
     output = b.run("rollcall cluster remove a --force --purge").stderr  # It keeps running, with a valid certificate.
     assert "instance planted a" in output and "token revoke admin-a --purge" in output
+    assert "Stored invitations" in output
     assert app1.resolve(b, "planted") == ["10.0.0.66"], "it may be the operator's own"
     assert re.search("has been removed|no host named", b.refusal("rollcall cluster renew a"))  # Its node may restart.
     for stage in "add", "switch", "retire":
@@ -558,7 +559,9 @@ def test_a_server_changes_its_address(boot):
     assert "c is working at" in a.refusal(f"rollcall cluster replace c={address}")
     a.wait_for_servers("a", "b", "c")
     c.run(f"ip address flush dev eth0; ip address add {address}/24 dev eth0")
-    c.join(a, f"replace c={address}")
+    replacement = a.run(f"rollcall cluster replace c={address}")
+    assert "Stored invitations" in replacement.stderr
+    c.run("rollcall cluster join", replacement.stdout)
     a.wait_for_servers("a", "b", "c")
     assert address in [host["address"] for host in b.hosts()]
 
