@@ -581,6 +581,13 @@ static void a_full_etcd_is_like_one_that_is_down(struct trial *t)
     expect_same_time(t, "the removal of a host", time_to_leave_after_restart(t, ETCD_FULL, HOST_DIES), death_ms);
 }
 
+static void lose_web_host(struct trial *t, unsigned host)
+{
+    begin(t, HOST_DIES, host);
+    expect_within(t, 13 * SECOND, "web", FOUR_HOSTS & ~host);
+    expect_until(t, LONG_MS, "web", FOUR_HOSTS & ~host);
+}
+
 static void lose_host_after_restart(struct trial *t, enum fault_kind etcd_fault, unsigned host)
 {
     start_over(t);
@@ -590,9 +597,7 @@ static void lose_host_after_restart(struct trial *t, enum fault_kind etcd_fault,
     wait_until(t, 5 * SECOND);
     end(t, SERVER_STOPS, SERVER(1));
     expect_until(t, 3 * SECOND, "web", FOUR_HOSTS);
-    begin(t, HOST_DIES, host);
-    expect_within(t, 13 * SECOND, "web", FOUR_HOSTS & ~host);
-    expect_until(t, LONG_MS, "web", FOUR_HOSTS & ~host);
+    lose_web_host(t, host);
 }
 
 static void a_node_that_has_just_restarted_notices_a_death(struct trial *t)
@@ -613,10 +618,7 @@ static void a_node_that_has_just_crashed_notices_a_death(struct trial *t)
         begin(t, SERVER_CRASHES, SERVER(1));
         end(t, SERVER_CRASHES, SERVER(1));
         expect_until(t, 4 * SECOND, "web", FOUR_HOSTS);
-
-        begin(t, HOST_DIES, HOST(k));
-        expect_within(t, 13 * SECOND, "web", FOUR_HOSTS & ~HOST(k));
-        expect_until(t, LONG_MS, "web", FOUR_HOSTS & ~HOST(k));
+        lose_web_host(t, HOST(k));
     }
 }
 
