@@ -11,6 +11,7 @@ import time
 import dns.edns
 import dns.flags
 import dns.message
+import dns.query
 import dns.rcode
 import dns.rrset
 import pytest
@@ -352,6 +353,7 @@ def test_local_names_do_not_wait_for_dead_upstreams(server, dies):
         s.call("REGISTER", "web", "10.0.0.1", 80)
         with s.dns.udp_socket() as flood, s.dns.udp_socket() as local:  # A later socket could get the upstream's port.
             flood.setblocking(False)
+            local.setblocking(False)
             took, query = [], dns.message.make_query("n00000.example", "A").to_wire()
             for i in range(200):
                 if dies and i == 100:
@@ -359,8 +361,9 @@ def test_local_names_do_not_wait_for_dead_upstreams(server, dies):
                 for k in range(50):
                     flood.send(bytes([i, k]) + query[2:].replace(b"00000", b"%03d%02d" % (i, k)))
                 begin = time.monotonic()
-                local.send(dns.message.make_query("web.service.local", "A").to_wire())
-                assert records(dns.message.from_wire(local.recv(512)), "A") == ["10.0.0.1"]
+                response = dns.query.udp(dns.message.make_query("web.service.local", "A"), s.dns.host,
+                                         timeout=TIMEOUT_S, port=s.dns.port, sock=local)
+                assert records(response, "A") == ["10.0.0.1"]
                 took.append(time.monotonic() - begin)
             assert sorted(took)[len(took) // 2] < 0.3  # a busy machine may delay some
         outcomes = ("answered", "failed", "overload_rejected", "displaced")
