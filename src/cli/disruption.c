@@ -468,7 +468,7 @@ static int await_lost_services(struct assessment *a, const struct reply *listing
         const char *event = reply_field_text(alert, "event", "");
         a->service = service_of(alert);
         bool is_loss = strcmp(event, "crashed") == 0 || strcmp(event, "expired") == 0;
-        bool is_in_scope = check_tags_contain(reply_field_text(alert, "address", ""), host.text) &&
+        bool is_in_scope = cstr_list_contains(reply_field_text(alert, "address", ""), host.text) &&
                            (a->scope->service == NULL || label_equal(a->scope->service, a->service));
         if (is_loss && is_in_scope && !has_settled_instance(listing, a->service) && !match_exception(a))
             add_awaited(a, id_of(alert), event);

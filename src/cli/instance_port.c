@@ -36,7 +36,7 @@ static bool has_local_address(const struct reply *instance, const struct ip_endp
     if (!hostnet_ip_is_routable(&ip))
         return true;
     const char *host_address = reply_field_text(instance, "host_address", "");
-    if (is_container(instance) && !check_tags_contain(reply_field_text(instance, "address", ""), host_address))
+    if (is_container(instance) && !cstr_list_contains(reply_field_text(instance, "address", ""), host_address))
         return true;
 
     struct hostnet network = {0};

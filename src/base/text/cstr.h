@@ -68,4 +68,16 @@ static inline bool cstr_equal(const char *a, const char *b)
     return strcmp(a, b) == 0;
 }
 
+/* Returns whether `item` is an element of the comma-separated `list`. */
+static inline bool cstr_list_contains(const char *list, const char *item)
+{
+    while (*list != '\0') {
+        size_t len = strcspn(list, ",");
+        if (len == strlen(item) && memcmp(list, item, len) == 0)
+            return true;
+        list += len + strspn(list + len, ",");
+    }
+    return false;
+}
+
 #endif

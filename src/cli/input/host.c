@@ -40,7 +40,7 @@ static int find_instance(struct cli *cli, const char *key, const char *except, b
 
     reply_trim_padding(&listing);
     for (size_t i = 0; i < listing.n; i++)
-        *has_instance |= !check_tags_contain(reply_field_text(&listing.items[i], "address", ""), except);
+        *has_instance |= !cstr_list_contains(reply_field_text(&listing.items[i], "address", ""), except);
     reply_fini(&listing);
     return CLI_OK;
 }

@@ -25,7 +25,7 @@ static bool is_selected(const struct notify *n, const struct alert *alert, const
         return true;
     if (host != NULL && label_equal(alert_event_host(&host->newest->event), instance))
         return true;
-    return event->spec != NULL && check_tags_contain(spec_address(event->spec, address), instance);
+    return event->spec != NULL && cstr_list_contains(spec_address(event->spec, address), instance);
 }
 
 int notify_request_dismissal(struct notify *n, struct registry *r, const struct dismissal_request *request,

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/must.h"
+#include "base/text/cstr.h"
 #include "model/spec/spec_text.h"
 
 static void list_append(char list[CHECK_TAGS_SIZE], const char *tag)
@@ -14,17 +15,6 @@ static void list_append(char list[CHECK_TAGS_SIZE], const char *tag)
         list[len++] = ',';
     must(len + strlen(tag) < CHECK_TAGS_SIZE); /* spec_new limits the total size. */
     strcpy(list + len, tag);
-}
-
-bool check_tags_contain(const char *list, const char *tag)
-{
-    while (*list != '\0') {
-        size_t len = strcspn(list, ",");
-        if (len == strlen(tag) && memcmp(list, tag, len) == 0)
-            return true;
-        list += len + strspn(list + len, ",");
-    }
-    return false;
 }
 
 char *spec_check_tags(const struct instance_spec *d, char out[CHECK_TAGS_SIZE])
@@ -64,7 +54,7 @@ void check_tags_borrow(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d
                        const char *tag)
 {
     bool fits = strlen(tags) + 1 + strlen(tag) < CHECK_TAGS_SIZE - 1; /* That also keeps their number below 256. */
-    if (!fits || !tag_is_name(tag) || has_registered_tag(d, tag) || check_tags_contain(tags, tag))
+    if (!fits || !tag_is_name(tag) || has_registered_tag(d, tag) || cstr_list_contains(tags, tag))
         return;
     if (d->n_checks > 0 && follows_check(d->more->checks, d->n_checks, tag))
         return;
