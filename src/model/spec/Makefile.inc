@@ -9,6 +9,7 @@ libspec_a_SOURCES = \
 	src/model/spec/check_spec.c \
 	src/model/spec/check_spec.h \
 	src/model/spec/check_tags.c \
+	src/model/spec/edit.c \
 	src/model/spec/endpoint.c \
 	src/model/spec/endpoint.h \
 	src/model/spec/feature.h \
