@@ -87,8 +87,16 @@ run_apt() {
     done
 }
 
-# Installs missing packages, as root or through sudo. Each argument is a list of packages. Without apt it installs
-# nothing, and source_copy and configure list what is missing.
+# Names the installed packages that apt would remove to install the packages in the arguments.
+report_conflicts() {
+    conflicts=$(apt-get install --simulate --no-install-recommends "$@" 2>/dev/null | awk '$1 == "Remv" { printf " %s", $2 }')
+    [ -n "$conflicts" ] || return 0
+    echo "nothing was installed, because apt would remove these conflicting packages:$conflicts"
+    echo "remove them yourself if you can do without them, or run this command in a container"
+}
+
+# Installs missing packages, as root or through sudo, and never removes one. Each argument is a list of packages. Without
+# apt it installs nothing, and source_copy and configure list what is missing.
 packages_need() {
     if ! has_apt; then
         echo "apt is not available; using the programs and libraries that are already installed"
@@ -110,8 +118,9 @@ packages_need() {
     log=$(mktemp)
     # If the first attempt fails, the package lists may be missing or outdated. Update them and retry.
     # shellcheck disable=SC2086 # $missing is a list.
-    if ! { run_apt install $missing || { run_apt update && run_apt install $missing; }; }; then
+    if ! { run_apt install --no-remove $missing || { run_apt update && run_apt install --no-remove $missing; }; }; then
         cat "$log" >&2
+        report_conflicts $missing >&2
         rm -f "$log"
         return 1
     fi
