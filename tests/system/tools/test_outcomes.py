@@ -96,6 +96,13 @@ def test_count_lists_skips(tmp_path, required, total):
     assert output.splitlines() == ["skipped: a: no etcd", "skipped: b: ipv6", "skipped: c (5): needs root", total]
 
 
+@pytest.mark.parametrize("group", ["", "tests: "])  # Debian 12 and 13
+def test_count_has_each_failure_of_a_program(tmp_path, group):
+    (tmp_path / "a.trs").write_text(":test-result: FAIL\n")
+    (tmp_path / "a.log").write_text(f"[  PASSED  ] 3 test(s).\n[  FAILED  ] {group}2 test(s), listed below:\n")
+    assert subprocess.check_output(["sh", SUMMARIZE, tmp_path], text=True).endswith("\n3 passed, 2 failed\n")
+
+
 @pytest.mark.parametrize("count, total", [("3 passed, 0 failed, 7 skipped", "7 passed, 0 failed, 14 skipped"),
                                           ("3 passed, 0 failed", "7 passed, 0 failed")])
 def test_last_line_of_contrib_test_adds_up_the_steps(tmp_path, count, total):
