@@ -130,11 +130,11 @@ build() { # [CONFIGURE_OPTION...]
     note "done: $("$bin/rollcalld" --version | head -n 1)"
 }
 
-free_port() { # prints a TCP port that has no IPv4 listener
+free_port() { # prints a TCP port that has no listener; one on [::] also takes the IPv4 port
     local port
     for port in $(seq 8080 8180); do
         # column 2 is local address:port in hex, 0A is LISTEN
-        if ! grep -qi ":$(printf %04X "$port") [0-9A-F]*:0000 0A" /proc/net/tcp; then
+        if ! grep -qsi ":$(printf %04X "$port") [0-9A-F]*:0000 0A" /proc/net/tcp /proc/net/tcp6; then
             echo "$port"
             return
         fi

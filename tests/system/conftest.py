@@ -18,6 +18,7 @@ its own directory, tests/lib/python and tests/lib/fakes, but never from another 
 modules by file name, so file names must be unique across the directories."""
 
 import contextlib
+import errno
 import os
 import pathlib
 import re
@@ -312,6 +313,24 @@ def start_network():
             return network
 
         yield make
+
+
+@pytest.fixture
+def free_port_53():
+    """Moves the test away from this machine's name servers. Without namespaces, skips it if one takes all addresses."""
+    if hosts.skip_reason() is None:
+        with contextlib.closing(hosts.Namespace()) as network, network:
+            network.run("ip", "link", "set", "lo", "up")
+            yield
+        return
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # Other workers probe too.
+        try:
+            probe.bind(("127.0.0.60", 53))
+        except OSError as error:
+            if error.errno == errno.EADDRINUSE:
+                pytest.skip("port 53 is in use, and namespaces are not permitted")
+    yield
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from ports import free_port
 from scripted_target import ScriptedTarget
 from waiting import TIMEOUT_S, wait_until
 
-WEB = {"name": "web", "address": "127.0.0.2", "port": 80}
+WEB = {"name": "web", "address": "127.0.0.2", "port": 1}  # The port check must find no listener.
 ADMIN, OLD, NEW = "a" * 32, "b" * 32, "c" * 32
 
 

@@ -9,7 +9,7 @@ from agent_site import catch_up, listener, port_of, put, tcp_check, wait_served,
 from listing import listed, pairs
 from waiting import wait_until
 
-WEB = {"name": "web", "id": "host:web", "address": "127.0.0.1", "port": 80}
+WEB = {"name": "web", "id": "host:web", "address": "127.0.0.1", "port": 1}  # The port check must find no listener.
 ORPHAN = "no file has a service with the ID"
 
 
@@ -52,8 +52,8 @@ def test_a_check_follows_changes_of_both_files(start, files):
         second.close()
         wait_states(s, "web", "critical")
 
-        put(files, "web.json", {**WEB, "port": 81})
-        wait_until(lambda: listed(s, "web")[0]["port"] == 81)
+        put(files, "web.json", {**WEB, "port": 2})
+        wait_until(lambda: listed(s, "web")[0]["port"] == 2)
         assert checks_of(s, "web") == both
 
         put_check(files, "z.json", {"tcp": "localhost:99999"})

@@ -2,6 +2,7 @@
 
 import re
 
+from ports import free_port
 from resp_client import RespClient
 from waiting import wait_until
 
@@ -59,7 +60,8 @@ def test_summary_fits_the_screen_when_much_is_wrong(server, tmp_path):
 
 
 def test_warning_keeps_its_end(server):
-    addresses = ",".join(f"198.51.100.{n}:5300" for n in range(1, 5))
+    port = free_port()
+    addresses = ",".join(f"198.51.100.{n}:{port}" for n in range(1, 5))
     assert f"this host lacks listening addresses: {addresses}\n" in summary(server(dns=f"127.0.0.1:0,{addresses}"))
 
 

@@ -55,7 +55,8 @@ def test_server_loads_every_file(server):
     for service in json.loads(s.cli("ls", "--json").stdout):
         [i] = json.loads(s.cli("ls", service["name"], "--json").stdout)
         instances[service["name"]] = i
-        checks = [check["check"].split()[0] for check in i["checks"]]
+        # The port check does not come from the file, and appears only if this machine listens on the port.
+        checks = [check["check"].split()[0] for check in i["checks"] if check["check"] != "agent:port"]
         found[i["file"].removesuffix(".json")][service["name"]] = (i["port"], *checks)
     assert found == {name: services for name, (services, _) in EXPECTED.items()}
     assert instances["mail"]["weight"] == 2 and instances["mail"]["meta"]["team"] == "ops"

@@ -320,7 +320,7 @@ def test_reload_changes_upstreams_without_losing_queries(server):
             assert dns.message.from_wire(sock.recv(4096)).answer
 
 
-def test_upstreams_track_resolv_conf(server, tmp_path):
+def test_upstreams_track_resolv_conf(free_port_53, server, tmp_path):
     """Needs port 53, because resolv.conf cannot specify ports. The file is a symlink, as on many systems."""
     try:
         first, second = Upstream(host="127.0.0.61", port=53), \
@@ -337,7 +337,7 @@ def test_upstreams_track_resolv_conf(server, tmp_path):
         wait_until(lambda: s.query_records(NAME) == ["10.9.9.9"], what="the new upstream answers")
 
 
-def test_server_never_forwards_to_itself(server):
+def test_server_never_forwards_to_itself(free_port_53, server):
     s = server(options={"forward.upstreams": "{directory}/resolv.conf"}, dns="127.0.0.63:53"
                if os.geteuid() == 0 else "127.0.0.1:0",
                files={"resolv.conf": "nameserver 127.0.0.63\n" if os.geteuid() == 0 else ""})

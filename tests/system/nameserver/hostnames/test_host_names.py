@@ -112,7 +112,7 @@ def test_address_changes_and_lookup_failures(server):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="binding port 53 requires root")
-def test_server_never_queries_itself(server):
+def test_server_never_queries_itself(free_port_53, server):
     """The only configured name server is the server itself, so the lookup fails without sending a query."""
     s = server(options={"forward.upstreams": "{directory}/resolv.conf, 127.0.0.64:53"}, dns="127.0.0.64:53",
                files={"resolv.conf": "nameserver 127.0.0.64\n"})

@@ -44,7 +44,7 @@ def assert_serves(s):
 
 
 @needs_root
-def test_root_switches_to_the_package_user(server, tmp_path):
+def test_root_switches_to_the_package_user(free_port_53, server, tmp_path):
     """Runs in a mount namespace in which that user exists."""
     for name, line in (("passwd", f"rollcall:x:{PACKAGED}:{PACKAGED}::/:/usr/sbin/nologin"),
                        ("group", f"rollcall:x:{PACKAGED}:")):
@@ -64,7 +64,7 @@ def test_root_switches_to_the_package_user(server, tmp_path):
 
 
 @needs_root
-def test_bind_capability_is_dropped_after_startup(public_program, server):
+def test_bind_capability_is_dropped_after_startup(free_port_53, public_program, server):
     as_nobody = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
     capability = ["--inh-caps=+net_bind_service", "--ambient-caps=+net_bind_service"]
     s = server(dns=port_53(), through=["sh", "-c", f'chown {NOBODY} . && exec "$@"', "sh", *as_nobody, *capability])
