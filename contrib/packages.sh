@@ -156,6 +156,25 @@ count_jobs() {
     } 2>/dev/null | awk 'NR == 1 || $1 < least { least = $1 } END { print (least < 1 ? 1 : least) }'
 }
 
+# make_directory NAME PARENT...: creates a private directory in the first parent in which programs can run, and prints
+# its path.
+make_directory() (
+    name=$1
+    shift
+    for parent; do
+        directory=$(mktemp -d "$parent/$name.XXXXXX" 2>/dev/null) || continue
+        if echo '#!/bin/sh' >"$directory/probe" && chmod +x "$directory/probe" && "$directory/probe" 2>/dev/null; then
+            rm "$directory/probe" && realpath "$directory"
+            return
+        fi
+        rm -rf "$directory"
+    done
+    echo "no temporary directory is writable and mounted without noexec (tried: $*); set TMPDIR to one that is" >&2
+    return 1
+)
+
+make_work_directory() { make_directory "$1" ${TMPDIR:+"$TMPDIR"} /tmp /var/tmp; }
+
 # Copies the source tree $1 to $2 without build artifacts and generates `configure` there, so that building does not
 # modify the original tree.
 source_copy() {

@@ -20,7 +20,7 @@ bold='' dim='' green='' plain=''
 if [ -t 1 ] && [ -z "${NO_COLOR:-}" ]; then
     bold=$'\e[1m' dim=$'\e[2m' green=$'\e[32m' plain=$'\e[0m'
 fi
-work=$(mktemp -d "${TMPDIR:-/tmp}/rollcall-try.XXXXXX")
+work=$(make_work_directory rollcall-try)
 children=()
 
 # ── output ──
@@ -110,7 +110,6 @@ build_copy() {
 # shellcheck disable=SC2154 # The sourcing script loads packages.sh.
 build() { # [CONFIGURE_OPTION...]
     bin=$work/bin
-    export ROLLCALL_CONFIG=/dev/null # This host's client.conf is for other servers.
     mkdir "$bin"
     if [ -n "${ROLLCALL_BUILD:-}" ]; then
         packages_need "$packages_try"

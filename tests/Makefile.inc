@@ -16,6 +16,10 @@ else
 TESTS += tests/variants/reduced_build
 endif
 
+# Each test runs in an environment of its own.
+EXTRA_DIST += tests/runner/isolate
+LOG_COMPILER = $(srcdir)/tests/runner/isolate
+
 # Automake and cmocka accept skipped tests.
 check-local: check-TESTS
 	@if [ -n "$$ROLLCALL_TESTS_REQUIRED" ] && grep -E '^(\[  SKIPPED \] |SKIP .*: 77\)$$)' $(TEST_LOGS) /dev/null; then \
@@ -117,8 +121,8 @@ check-one:
 	@test='$(TEST:.c=)'; export srcdir='$(srcdir)'; \
 	case $$test in \
 	tests/system/*) $(MAKE) $(AM_MAKEFLAGS) all $(check_DATA) && "$$srcdir/tests/system/run" "$$srcdir/$$test" ;; \
-	tests/*/test_* | tests/fuzz/fuzz_*) $(MAKE) $(AM_MAKEFLAGS) "$$test" && "$$test" ;; \
-	tests/*) $(MAKE) $(AM_MAKEFLAGS) all $(bench_tools) && "$$srcdir/$$test" ;; \
+	tests/*/test_* | tests/fuzz/fuzz_*) $(MAKE) $(AM_MAKEFLAGS) "$$test" && $(LOG_COMPILER) "$$test" ;; \
+	tests/*) $(MAKE) $(AM_MAKEFLAGS) all $(bench_tools) && $(LOG_COMPILER) "$$srcdir/$$test" ;; \
 	*) echo "usage: make check-one TEST=tests/unit/dns/test_name" >&2; exit 2 ;; \
 	esac
 

@@ -93,7 +93,7 @@ class Workspace:
 
     def succeeds(self, command, timeout_s=None, **variables):
         """Runs a command in the build directory, with its output in the log. A timeout counts as a failure."""
-        environment = {**os.environ, "srcdir": "../source", "MAKEFLAGS": "", **variables}
+        environment = {**os.environ, "srcdir": "../source", "MAKEFLAGS": "", "ROLLCALL_TEST_DISCARD": "1", **variables}
         with open(self.log, "w") as log:
             process = subprocess.Popen(command, cwd=self.build, env=environment, stdin=subprocess.DEVNULL, stdout=log,
                                        stderr=log, start_new_session=True)

@@ -143,7 +143,7 @@ build() { make -s -j"$jobs" "$@"; }
 check() {
     cd "$work/$1" || return 1
     # The system tests occupy one job.
-    make -s -j$((jobs + 1)) check VERBOSE=1 LOG_COMPILER="$work/src/tests/runner/retry_once" "${@:2}"
+    make -s -j$((jobs + 1)) check VERBOSE=1 LOG_FLAGS="$work/src/tests/runner/retry_once" "${@:2}"
     status=$?
     sh "$work/src/tests/runner/summarize" . >"$count"
     return $status

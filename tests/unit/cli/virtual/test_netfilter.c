@@ -14,14 +14,14 @@
 #include "cli/virtual/loader.h"
 #include "cli/virtual/netfilter.h"
 #include "tests/lib/c/capture.h"
+#include "tests/lib/c/temporary.h"
 #include "tests/lib/fakes/clock.h"
 
-static char directory[32]; /* the working directory, and all of $PATH */
+static char directory[96]; /* the working directory, and all of $PATH */
 
 static int setup(void **state)
 {
-    strcpy(directory, "/tmp/rollcall-nft-XXXXXX");
-    assert_non_null(mkdtemp(directory));
+    assert_non_null(mkdtemp(temporary_template(directory, sizeof(directory))));
     setenv("PATH", directory, 1);
     return chdir(directory);
 }

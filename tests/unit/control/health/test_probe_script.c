@@ -19,6 +19,7 @@
 
 #include "base/log.h"
 #include "tests/lib/c/heap.h"
+#include "tests/lib/c/temporary.h"
 #include "tests/unit/control/health/probe_fixture.h"
 
 #define SCRIPTS_MAX 8
@@ -26,7 +27,7 @@
 /* A prober and a temporary directory that holds the test's shell scripts. */
 struct fixture {
     struct probe_fixture probes;
-    char dir[64], path[SCRIPTS_MAX][128], out[128];
+    char dir[96], path[SCRIPTS_MAX][128], out[128];
     struct config_script scripts[SCRIPTS_MAX];
     size_t n;
 };
@@ -34,8 +35,7 @@ struct fixture {
 static int setup(void **state)
 {
     struct fixture *f = calloc(1, sizeof(*f));
-    strcpy(f->dir, "/tmp/rollcall-test-XXXXXX");
-    assert_non_null(mkdtemp(f->dir));
+    assert_non_null(mkdtemp(temporary_template(f->dir, sizeof(f->dir))));
     assert_int_equal(chmod(f->dir, 0755), 0);
     snprintf(f->out, sizeof(f->out), "%s/out", f->dir);
     log_set_level(LOG_LEVEL_ERROR); /* Hide the warning about scripts without a user when run as root. */
@@ -356,7 +356,7 @@ static void prober_free_kills_scripts(void **state)
     snprintf(text, sizeof(text), "echo $$ > %s; echo up; exec sleep 100", f->out);
     add_script(f, "slow", text);
     fixture_start(&f->probes, script("slow"));
-    while (strchr(read_output(f), '\n') == NULL)
+    while (strchr(read_output(f), '\n') == NULL && f->probes.n == 0)
         ev_run(f->probes.loop, EVRUN_ONCE); /* The script's output wakes the event loop. */
     int pid = 0;
     assert_int_equal(sscanf(read_output(f), "%d", &pid), 1);

@@ -17,6 +17,7 @@
 
 #include "control/notify/io/notifier.h"
 #include "tests/lib/c/heap.h"
+#include "tests/lib/c/temporary.h"
 
 static struct ev_loop *loop;
 static const struct notify_message message = {.id = 1, .notifier = "ops", .sender = "here", .is_test = true};
@@ -132,10 +133,10 @@ static void webhook_errors_are_classified(void **state)
 
 static struct completion run_sendmail(const char *output, int status)
 {
-    char path[] = "/tmp/rollcall-sendmail-XXXXXX";
+    char path[96];
     struct config_notify c = {
         .name = "mail", .type = CONFIG_NOTIFY_MAIL, .command = path, .to = {(char[]){"ops@example.com"}}, .n_to = 1};
-    int fd = mkstemp(path);
+    int fd = mkstemp(temporary_template(path, sizeof(path)));
     assert_true(fd >= 0 && dprintf(fd, "#!/bin/sh\necho 'sendmail: %s'\nexit %d\n", output, status) > 0 &&
                 fchmod(fd, 0700) == 0);
     close(fd);
