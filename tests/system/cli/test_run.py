@@ -182,6 +182,17 @@ def test_duplicate_signal_counts_once(server):
     sometimes(keeps_draining)
 
 
+def test_sigint_stops_a_background_job(server):
+    before = signal.signal(signal.SIGINT, signal.SIG_IGN)
+    try:
+        cli = run(server(), "--wait-port", 0, program=["sleep", "600"])
+    finally:
+        signal.signal(signal.SIGINT, before)
+    with cli:
+        cli.wait_error("registered")
+        assert cli.end(signal.SIGINT) == 128 + signal.SIGINT
+
+
 def test_other_signals_are_forwarded(server):
     s = server()
     with run(s) as cli:
