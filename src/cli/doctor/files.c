@@ -99,7 +99,7 @@ static void test_own_files(struct doctor *d)
 }
 
 /* The agent of a server that listens only on loopback would move the file's instances to 127.0.0.1. */
-static void advise_services_address(struct doctor *d)
+static void check_services_address(struct doctor *d)
 {
     char of_files[ADDRESS_TEXT_MAX], of_agent[ADDRESS_TEXT_MAX];
     doctor_info(d, "default_address", of_files, sizeof(of_files));
@@ -108,8 +108,9 @@ static void advise_services_address(struct doctor *d)
         return;
 
     doctor_advise_config(d, "reload");
-    buf_printf(&d->advice, "# Do this first, or the agent registers %s.\n[registry]\nservices_address = %s\n", of_agent,
-               of_files);
+    buf_printf(&d->advice, "[registry]\nservices_address = %s\n", of_files);
+    doctor_report(d, DOCTOR_WARNING, "before you start the agent, set this address, or the agent registers %s",
+                  of_agent);
 }
 
 static void check_unserved_file(struct doctor *d)
@@ -119,7 +120,7 @@ static void check_unserved_file(struct doctor *d)
     if (path[0] == '\0')
         return;
 
-    advise_services_address(d);
+    check_services_address(d);
     buf_puts(&d->advice, "On the server's host, run: sudo systemctl enable --now rollcall-agent\n"
                          "If the agent is running there, see: sudo journalctl -u rollcall-agent -n 20\n");
     doctor_report(d, DOCTOR_ERROR, "%s needs the agent for a script check, but none on the server's host serves it",

@@ -114,7 +114,11 @@ def test_the_agent_takes_over_without_a_gap_and_nothing_old_returns(server, star
 
 
 def agent_advice(s):
-    return next((json.dumps(f) for f in json.loads(s.doctor("--json")) if f["state"] == "error" and REMEDY in str(f)))
+    """Returns the doctor's text up to the step that starts the agent."""
+    before, remedy, _ = s.doctor().partition(REMEDY)
+    assert remedy
+    assert "services_address" not in before or re.search(r"services_address = .*\n *then: .*rollcalld", before)
+    return before + remedy
 
 
 @pytest.mark.parametrize("source", [agent_advice, pytest.param(alert, marks=pytest.mark.extended)])
