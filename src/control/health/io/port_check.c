@@ -22,7 +22,7 @@
 #define CONFIRM_MS         100 /* until a result that contradicts the status is tested again */
 #define WARNING_MISSES     3   /* A program may start a little later than its client. */
 
-#define REFUSED_NOTE "connection refused; the port has lost its listener; unless it has crashed, see rollcall-agent(8)"
+#define REFUSED_NOTE "connection refused; the port lost its listener; see rollcall-agent(8)"
 
 static const struct check_spec thresholds = {.type = CHECK_TCP, .rise = 2, .fall = 3, .is_adaptive = true};
 
