@@ -201,13 +201,15 @@ def test_containers_resolve_if_their_bridge_is_masqueraded(site, host):
     assert site.resolves(WEB, prefix=in_container)
 
 
-def test_a_host_without_containers_needs_no_working_link(site, host):
-    host.run("ip rule add to 169.254.80.53 blackhole")
-    host.run(ENABLE)
-    assert host.run(f"{ENABLE} 2>&1") == "Nothing has changed.\n"
+def test_the_relay_outlasts_a_restart_and_a_stop_of_the_link(site, host):
+    host.run(f"""{ENABLE}; mkdir {host.etc}/resolver/conf.d; echo nonsense >{host.etc}/resolver/conf.d/own.conf
+        systemctl restart rollcall-veth""")
+    site.list_servers("169.254.80.53")
+    site.wait_for_services()
 
+    site.list_servers("127.0.0.80")
     host.run("systemctl stop rollcall-veth")
-    assert_all_resolve(site)
+    assert site.resolves(WEB, WEB_ADDRESS)
 
 
 def test_presets_leave_the_resolver_as_it_is(site, host):
