@@ -117,16 +117,21 @@ part_image() {
     remove_hosts
 }
 
+is_unmanaged() { prints ' unmanaged$' on app1 networkctl list --no-legend '*rollcall*'; }
+
 part_networkd() {
     heading "systemd-networkd matches every Ethernet link"
     create_site
     succeeds on app1 sh -c 'printf "[Match]\nType=ether\n[Network]\nDHCP=ipv4\n" >/etc/systemd/network/00-all.network'
+    succeeds on app1 dpkg --purge rollcall-server-core
     reboot_app1
     eventually resolves app1 www.example.com
+    succeeds on app1 sh -c 'dpkg -i /srv/rollcall-server-core_*.deb'
     join_app1
+    eventually is_unmanaged
     reboot_app1
     eventually on app1 systemctl is-active systemd-networkd-wait-online
-    succeeds prints ' unmanaged$' on app1 networkctl list --no-legend '*rollcall*'
+    succeeds is_unmanaged
     succeeds on app1 dig @169.254.80.53 kept.service.local
     remove_hosts
 }
