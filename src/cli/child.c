@@ -31,7 +31,7 @@ static _Noreturn void exec_child(char **argv, int report_fd, pid_t parent)
     prctl(PR_SET_PDEATHSIG, SIGTERM);
     if (getppid() != parent)
         _exit(STATUS_NOT_RUN); /* the parent died before PR_SET_PDEATHSIG took effect */
-    signal(SIGINT, SIG_DFL); /* A script's background jobs ignore it, but the parent stops the child with it. */
+    signal(SIGINT, SIG_DFL);   /* A script's background jobs ignore it, but the parent stops the child with it. */
     sigprocmask(SIG_SETMASK, signals_saved_mask(), NULL);
     execvp(argv[0], argv);
     int failure = errno;
