@@ -30,7 +30,7 @@ class Server:
 
     def __init__(self, *args, config=None, options=None, files=None, dev=True, dns="127.0.0.1:0",
                  registry="127.0.0.1:0", http="127.0.0.1:0", env=None, domain="service.local", through=(),
-                 pass_fds=(), programs=None):
+                 pass_fds=(), programs=None, reads_default_file=False):
         """Prepares the command line. Nothing runs until start() is called.
 
             args                 additional command line arguments
@@ -41,6 +41,7 @@ class Server:
             through              a wrapper command that executes the server
             pass_fds             descriptors that the process inherits
             programs             a directory with another release's rollcalld and rollcall
+            reads_default_file   without `dev` and `config`, lets the server read this machine's rollcalld.conf
 
         "{directory}" in `options` and `config` expands to the server's directory. The registry also listens on
         rollcall.sock there. A listen address or option that is None is omitted from the command line."""
@@ -58,6 +59,8 @@ class Server:
         self._ready_fd = None
         for name, text in (files or {}).items():
             self.write(name, text)
+        if config is None and not dev and not reads_default_file:
+            config = ""
         if config is not None:
             self.write("rollcalld.conf", config.replace("{directory}", self.directory))
         # In strict mode, a system call that the sandbox does not allow is logged and terminates the server.
@@ -66,6 +69,8 @@ class Server:
         uses_sqlite = (options or {}).get("store.type") == "sqlite"
         if not dev or uses_sqlite:
             wanted["server.state_dir"] = self.directory
+        if not dev and "services_dir" not in (config or ""):
+            wanted["registry.services_dir"] = ""  # The default is the directory of an installed rollcall.
         if not dev and os.geteuid() == 0:
             wanted["server.user"] = "root"  # The default user may not exist on this machine.
         if (options or {}).get("store.type") == "etcd":

@@ -228,7 +228,8 @@ def test_trial_server_in_resolv_conf_names_the_option_that_forwards(host, root, 
 
 def test_advice_names_a_config_file_that_the_server_will_read(host, root, server):
     with host:
-        dev, installed = (server(dev=dev, options={"dns.allow": "192.0.2.0/24"}) for dev in (True, False))
+        dev, installed = (server(dev=dev, options={"dns.allow": "192.0.2.0/24"}, reads_default_file=True)
+                          for dev in (True, False))
     wrong = first_error(host, root(), dev)
     assert (wrong["file"], wrong["command"]) == ("rollcalld.conf", "rollcalld --dev --config rollcalld.conf")
     wrong = first_error(host, root(), installed)

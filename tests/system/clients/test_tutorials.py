@@ -94,6 +94,7 @@ def see_a_failover(terminal, guide):
 
 
 def test_readme(terminal, guide):
+    terminal.use_default_client_settings()  # Otherwise the ordinary user would read this machine's client.conf.
     see_a_failover(terminal, guide)
 
 
