@@ -162,6 +162,7 @@ make_directory() (
     name=$1
     shift
     for parent; do
+        case $parent in *' '*) continue ;; esac # configure rejects such a path.
         directory=$(mktemp -d "$parent/$name.XXXXXX" 2>/dev/null) || continue
         if echo '#!/bin/sh' >"$directory/probe" && chmod +x "$directory/probe" && "$directory/probe" 2>/dev/null; then
             rm "$directory/probe" && realpath "$directory"
@@ -169,7 +170,7 @@ make_directory() (
         fi
         rm -rf "$directory"
     done
-    echo "no temporary directory is writable and mounted without noexec (tried: $*); set TMPDIR to one that is" >&2
+    echo "no temporary directory is writable, mounted without noexec and named without spaces (tried: $*); set TMPDIR to one that is" >&2
     return 1
 )
 

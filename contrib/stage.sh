@@ -75,7 +75,8 @@ spawn() { # NAME COMMAND...: runs COMMAND in the background, logs to NAME.log an
 }
 cleanup() {
     local status=$? i
-    trap - EXIT INT TERM
+    trap - EXIT
+    trap '' INT TERM # A second Ctrl-C must not leave the directory behind.
     cd /
     for ((i = ${#children[@]} - 1; i >= 0; i--)); do
         kill "${children[i]}" 2>/dev/null || true
