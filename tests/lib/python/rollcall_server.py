@@ -47,7 +47,7 @@ class Server:
         rollcall.sock there. A listen address or option that is None is omitted from the command line."""
         self.program = os.environ["ROLLCALLD"]
         self.client = os.environ.get("ROLLCALL")
-        self.directory = tempfile.mkdtemp(prefix="rollcall-test-")
+        self.directory = tempfile.mkdtemp(prefix="s-")  # short, because `rollcall status` cuts its lines
         self.stderr_path = os.path.join(self.directory, "stderr")
         self.unix_path = os.path.join(self.directory, "rollcall.sock")
         self.domain = domain
