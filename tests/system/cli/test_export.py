@@ -307,6 +307,7 @@ def test_links_follow_the_rule_of_protected_symlinks(idle, tmp_path, monkeypatch
     assert not os.path.exists("../new")
 
 
+@pytest.mark.invariant
 def test_password_is_required(server, tmp_path):
     password = tmp_path / "password"
     password.write_text("sesame\n")
