@@ -50,14 +50,14 @@ static char *temporary_name(const char *path)
 static int open_temporary(struct output *o, const char *path, struct err *e)
 {
     struct stat st;
-    bool exists = stat(path, &st) == 0;
-    if (exists && !S_ISREG(st.st_mode))
+    if (stat(path, &st) == 0 && !S_ISREG(st.st_mode))
         return err_set(e, ERR_BADARG, "cannot replace %s: not a regular file; use - for standard output", path);
 
     char resolved[PATH_MAX];
     if (trust_resolve(path, o->is_secret ? TRUST_OWN_LINKS : TRUST_UNPROTECTED_LINKS, resolved, e) != 0)
         return ERR_BADARG;
-    o->path = xstrdup(exists || o->is_secret ? resolved : path); /* Another user's dangling link creates no file. */
+    bool has_target = stat(resolved, &st) == 0; /* Another user's dangling link must create no file. */
+    o->path = xstrdup(has_target || o->is_secret ? resolved : path);
 
     o->temporary = temporary_name(o->path);
     int fd = mkostemp(o->temporary, O_CLOEXEC);

@@ -4,10 +4,13 @@ import json
 import os
 import re
 import stat
+import subprocess
+from pathlib import Path
 
 import dns.zone
 import pytest
 
+from capabilities import need_namespaces
 from resp_client import RespClient
 
 REFUSED, USAGE, UNREACHABLE, TOO_FEW = 1, 2, 3, 4
@@ -305,6 +308,18 @@ def test_links_follow_the_rule_of_protected_symlinks(idle, tmp_path, monkeypatch
     assert (done.returncode != 0) == ("another user's symbolic link" in done.stderr) == is_refused, done.stderr
     assert (victim.read_text() == "precious") == (is_refused or path == "dangling")
     assert not os.path.exists("../new")
+
+
+@pytest.mark.extended
+def test_a_file_in_a_container_is_replaced_there(idle, tmp_path):
+    need_namespaces()
+    script = "mount -t tmpfs none $0 && echo old >$0/hosts && echo ready && exec cat"
+    with subprocess.Popen(["unshare", "--mount", "sh", "-c", script, tmp_path], stdin=subprocess.PIPE,
+                          stdout=subprocess.PIPE) as container:
+        assert container.stdout.readline()
+        inside = Path(f"/proc/{container.pid}/root{tmp_path}/hosts")
+        idle.cli("export", "--format", "hosts", "--min-instances", 0, "--output", inside)
+        assert inside.read_text() != "old\n" and not (tmp_path / "hosts").exists()
 
 
 @pytest.mark.invariant
