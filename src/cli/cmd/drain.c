@@ -346,8 +346,8 @@ static void print_result(const struct cli *cli, const struct drain_request *requ
         printf("{\"removed\":%s}\n", result != 0 ? "true" : "false");
     else if (cli->is_json)
         printf("{\"safe_s\":%lld}\n", result);
-    else if (request->is_off && result == 0 && is_host_unknown(request))
-        puts("no drain has ended; " HOST_ADVICE);
+    else if (request->is_off && is_host_unknown(request))
+        puts(result != 0 ? "no longer draining, but no instance matches" : "no drain has ended; " HOST_ADVICE);
     else if (request->is_off)
         printf("no longer draining; %s instance is served if it is healthy\n", request->host != NULL ? "each" : "the");
     else if (is_safe && !is_host_unknown(request))

@@ -314,7 +314,7 @@ def test_an_unknown_host_is_drained_only_without_the_guard(server, host):
     assert drained_hosts(s) == []
     assert "safe to stop" not in s.cli("drain", "--host", host, "--force").stdout
     assert drained_hosts(s) == [host]
-    assert "no longer draining" in s.cli("drain", "--host", host, "--off").stdout
+    assert "no longer draining, but no instance matches" in s.cli("drain", "--host", host, "--off").stdout
     assert drained_hosts(s) == [] and obstacle(s, "--self") == ""
 
 
