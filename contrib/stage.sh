@@ -21,7 +21,6 @@ if [ -t 1 ] && [ -z "${NO_COLOR:-}" ]; then
     bold=$'\e[1m' dim=$'\e[2m' green=$'\e[32m' plain=$'\e[0m'
 fi
 work=$(make_work_directory rollcall-try)
-children=()
 
 # ── output ──
 
@@ -71,17 +70,15 @@ spawn() { # NAME COMMAND...: runs COMMAND in the background, logs to NAME.log an
     shift
     "$@" >>"$work/$name.log" 2>&1 &
     spawned=$!
-    children+=("$spawned")
 }
 cleanup() {
-    local status=$? i
+    local status=$?
     trap - EXIT
     trap '' INT TERM # A second Ctrl-C must not leave the directory behind.
     cd /
-    for ((i = ${#children[@]} - 1; i >= 0; i--)); do
-        kill "${children[i]}" 2>/dev/null || true
-    done
-    wait 2>/dev/null || true
+    # A child that has only just been forked can miss the first signal.
+    # shellcheck disable=SC2046 # This is a list of PIDs.
+    while kill $(jobs -pr); do sleep 0.5; done 2>/dev/null
     rm -rf "$work"
     exit $status
 }
