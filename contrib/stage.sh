@@ -69,6 +69,7 @@ spawn() { # NAME COMMAND...: runs COMMAND in the background, logs to NAME.log an
     local name=$1
     shift
     "$@" >>"$work/$name.log" 2>&1 &
+    # shellcheck disable=SC2034 # The sourcing script reads it.
     spawned=$!
 }
 cleanup() {
