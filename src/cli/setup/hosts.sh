@@ -544,6 +544,9 @@ find_host_to_renew() {
 
 renew_with_quorum() {
     load_servers_from_etcd
+    # If the previous renewal has restored the quorum, the nodes need several seconds more to load the registry.
+    wait_deadline=$(($(uptime_s) + 30))
+    await "read the registry" list_tokens
     find_host_to_renew
     # Between `ca add` and `ca switch`, the hosts need only the list of CAs, and the old key may be lost.
     if [ ! -e "$next_ca_key" ] && [ "$known_role" != host ]; then
