@@ -122,9 +122,11 @@ class ResolverSite(contextlib.ExitStack):
         self.write(f"/usr/local/bin/{name}", f'#!/bin/sh\n{variables} exec {tool.program} "$@"\n').chmod(0o755)
 
     def start_unit(self, name, command, kind="exec", after=""):
-        """The unit also starts at boot."""
+        """The unit also starts at boot. systemd could take a forking program's parent for the main process, and stop
+        the unit when that exits."""
         self.write(f"/etc/systemd/system/{name}.service", f"[Unit]\nAfter={after}\nBefore=default.target\n"
-                   f"[Service]\nType={kind}\nExecStart={command}\n[Install]\nWantedBy=default.target\n")
+                   f"[Service]\nType={kind}\nGuessMainPID=no\nExecStart={command}\n"
+                   "[Install]\nWantedBy=default.target\n")
         self.host.run(f"systemctl enable {name}; systemctl restart {name}")
 
     def start_dnsmasq(self, options=""):
