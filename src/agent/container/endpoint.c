@@ -504,7 +504,8 @@ int endpoint_choose(const struct translation_input *in, const struct labels *l, 
         CSTR_COPY(out->probe_ipv6, out->address + len + 1);
 
     bool has_host_address = rc == 0 && strcmp(out->address, SOURCE_HOST_ADDRESS) == 0;
-    if (has_host_address && agent->is_address_chosen && host_is_loopback(agent->host_address))
+    bool has_only_loopback = host_is_loopback(agent->host_address) && agent->route_address == NULL;
+    if (has_host_address && agent->is_address_chosen && has_only_loopback)
         buf_printf(warnings,
                    "the host's address is %s, which other hosts and containers cannot reach; give the agent "
                    "--address, or address under [agent] in client.conf\n",

@@ -1,8 +1,9 @@
 /* Decides whether a running container is ready to receive traffic, and when the agent probes its port.
  *
- * The port is probed only while there is doubt: until it first accepts a connection, after a stop signal that the
- * container has survived, while the engine is away, and while a better port or a second address may yet open.
- * Otherwise an idle container costs nothing. */
+ * The port is probed while there is doubt: until it first accepts a connection, after a stop signal that the container
+ * has survived, while the engine is away, and while a better port or a second address may yet open. Without a
+ * HEALTHCHECK, the open port stays watched too, because the program may die while the container's first process
+ * lives. */
 #include "agent/container/lifecycle.h"
 
 #include "base/minmax.h"
@@ -109,7 +110,8 @@ bool lifecycle_inspected(struct container_lifecycle *l, const struct api_state *
 void lifecycle_probed(struct container_lifecycle *l, enum port_state result, uint64_t now_ms)
 {
     l->probed_ms = now_ms;
-    if (result == PORT_UNKNOWN)
+    bool may_be_busy = result == PORT_UNREACHABLE && lifecycle_watches_port(l) && l->orphan_until_ms == 0;
+    if (result == PORT_UNKNOWN || may_be_busy)
         return;
     l->port = result;
     if (result == PORT_UNREACHABLE && l->was_open)
@@ -199,6 +201,11 @@ bool lifecycle_seeks_address(const struct container_lifecycle *l)
     return l->is_dual_stack && l->port == PORT_OPEN && !are_both_open;
 }
 
+bool lifecycle_watches_port(const struct container_lifecycle *l)
+{
+    return l->port == PORT_OPEN && l->state.health == CHECK_NONE && !l->is_proxied;
+}
+
 static uint64_t back_off_ms(const struct container_lifecycle *l, uint64_t delay_max_ms)
 {
     uint64_t delay_ms = 0;
@@ -218,9 +225,12 @@ uint64_t lifecycle_next_probe_ms(const struct container_lifecycle *l)
         return back_off_ms(l, PROBE_DELAY_MAX_MS);
     if (l->orphan_until_ms != 0 && l->was_open)
         return l->probed_ms + PROBE_DELAY_ORPHAN_MS;
+    uint64_t watch_ms = LIFECYCLE_NEVER;
+    if (lifecycle_watches_port(l)) /* All containers share a wakeup. */
+        watch_ms = (l->probed_ms / CHECK_ADAPTIVE_INTERVAL_MS + 1) * CHECK_ADAPTIVE_INTERVAL_MS;
     if (lifecycle_seeks_address(l))
-        return back_off_ms(l, PROBE_DELAY_ADDRESS_MAX_MS);
-    return LIFECYCLE_NEVER;
+        return MIN(back_off_ms(l, PROBE_DELAY_ADDRESS_MAX_MS), watch_ms);
+    return watch_ms;
 }
 
 uint64_t lifecycle_deadline_ms(const struct container_lifecycle *l)
@@ -271,4 +281,12 @@ struct lifecycle_verdict lifecycle_verdict(const struct container_lifecycle *l)
         v.output = CONTAINER_RUNS;
     }
     return v;
+}
+
+bool lifecycle_verdict_is_equal(struct lifecycle_verdict a, struct lifecycle_verdict b)
+{
+    if (a.omits_ipv4 != b.omits_ipv4 || a.omits_ipv6 != b.omits_ipv6)
+        return false;
+    return a.health == b.health && a.output == b.output && a.is_draining == b.is_draining &&
+           a.is_starting == b.is_starting;
 }

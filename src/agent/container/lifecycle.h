@@ -36,7 +36,7 @@ struct container_lifecycle { /* initially zero */
 
     bool has_port; /* It has a TCP port that the agent may probe. */
     /* The caller sets these after each inspection, from the translation. */
-    bool has_other_ports, has_better_port, is_port_optional, is_dual_stack;
+    bool has_other_ports, has_better_port, is_port_optional, is_dual_stack, is_proxied;
     bool was_open;
     enum port_state port;        /* PORT_OPEN if it is open at any address */
     struct dual_stack addresses; /* Each is PORT_UNKNOWN until it has accepted or refused a connection. */
@@ -85,9 +85,13 @@ bool lifecycle_is_no_server(const struct container_lifecycle *l);
 /* Returns whether the main port of a dual-stack container is open, but not known to be so at both addresses. */
 bool lifecycle_seeks_address(const struct container_lifecycle *l);
 
+/* Returns whether an open port is still probed. A proxy would show each of those connections to the program. */
+bool lifecycle_watches_port(const struct container_lifecycle *l);
+
 /* These return the time of the next probe and of the next lifecycle_advance, or LIFECYCLE_NEVER. */
 uint64_t lifecycle_next_probe_ms(const struct container_lifecycle *l);
 uint64_t lifecycle_deadline_ms(const struct container_lifecycle *l);
 struct lifecycle_verdict lifecycle_verdict(const struct container_lifecycle *l);
+bool lifecycle_verdict_is_equal(struct lifecycle_verdict a, struct lifecycle_verdict b);
 
 #endif

@@ -4,6 +4,7 @@ import contextlib
 import os
 import random
 import re
+import select
 import signal
 import socket
 import threading
@@ -16,7 +17,7 @@ from fake_engine import FLAVORS, FakeEngine
 from listing import alerts, listed, pairs
 from ports import free_port, free_ports
 from scripted_target import ScriptedTarget
-from waiting import sometimes, wait_until
+from waiting import lasts, sometimes, wait_until
 
 WEB = {"rollcall.service": "web"}
 HOST = "127.0.0.1"
@@ -846,3 +847,18 @@ def test_own_drain_ends_with_the_previous_release(server, start_agent, previous_
         web.start()
         start_agent(*args)
         host.wait_served(web)
+
+
+def test_a_container_leaves_within_4_s_of_the_death_of_its_program(host):
+    def leaves_in_time():
+        dying.listen()
+        host.wait_served(survivor, dying)
+        dying.close_port()
+        is_late = lasts(lambda: len(host.served()) == 2, 4)
+        host.wait_served(survivor)
+        return not is_late
+
+    survivor, dying = host.engine.run("a", WEB), host.engine.run("b", WEB)
+    host.start_agent()
+    sometimes(leaves_in_time)
+    assert select.select([survivor.listener], [], [], 0)[0] == [], "its program sees no connection"

@@ -29,6 +29,7 @@
 #define PODMAN_HEALTH_WAIT_MS 300 /* Podman reports a probe before it stores the result. */
 
 static void refresh(struct container *c);
+static void refresh_verdict(struct container *c);
 
 void container_table_wake(struct container_table *t)
 {
@@ -156,6 +157,7 @@ static void put(struct container *c, struct lifecycle_verdict verdict, const cha
     }
 
     spec_unref(narrowed);
+    c->verdict = verdict;
     c->is_unseen = false;
     settle(c);
 }
@@ -254,7 +256,7 @@ static void start_probe(struct container *c, size_t choice)
 
 static bool doubts_main(const struct container *c)
 {
-    return c->lifecycle.port != PORT_OPEN || c->lifecycle.orphan_until_ms != 0;
+    return c->lifecycle.port != PORT_OPEN || c->lifecycle.orphan_until_ms != 0 || lifecycle_watches_port(&c->lifecycle);
 }
 
 /* Returns how many choices a round of probes tries. Once the main port has been open, only a better one replaces it. */
@@ -301,7 +303,7 @@ static void end_choice(struct container *c, enum port_state result)
                   "give it a HEALTHCHECK, or connect the agent to its network", NULL);
 
     settle(c);
-    refresh(c);
+    refresh_verdict(c);
 }
 
 /* A choice of a dual-stack container takes two probes, and is open if either address accepts. */
@@ -370,6 +372,17 @@ static void refresh(struct container *c)
     arm_timer(c);
 }
 
+/* The same after a probe or a timer. A watched port has many, and each put would build the whole manifest again. */
+static void refresh_verdict(struct container *c)
+{
+    lifecycle_advance(&c->lifecycle, clock_mono_ms());
+    bool is_watched = c->is_put && lifecycle_watches_port(&c->lifecycle);
+    if (is_watched && lifecycle_verdict_is_equal(lifecycle_verdict(&c->lifecycle), c->verdict))
+        arm_timer(c);
+    else
+        refresh(c);
+}
+
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int revents)
 {
     struct container *c = CONTAINER_OF(timer, struct container, timer);
@@ -382,7 +395,7 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int revents)
         container_request_inspection(c);
     if (!c->probe.is_active && lifecycle_next_probe_ms(&c->lifecycle) <= now_ms)
         start_probe(c, 0);
-    refresh(c);
+    refresh_verdict(c);
 }
 
 /* ── inspections ── */
@@ -449,6 +462,7 @@ static void apply_running(struct container *c, const struct inspection *i)
     }
 
     c->lifecycle.has_other_ports = t->choices.n > 1;
+    c->lifecycle.is_proxied = t->is_proxied;
     c->lifecycle.has_better_port = t->choices.main > 0;
     c->lifecycle.is_dual_stack = t->probe_ipv6[0] != '\0' && t->choices.n > 0;
     c->lifecycle.is_port_optional = t->choices.is_optional && !is_known_server(c);

@@ -49,12 +49,13 @@ struct container {
     struct list queue_link;
     struct inspection inspection;
     bool is_inspecting;
-    bool is_stale;     /* It has changed since the inspection in progress began. */
-    bool has_exited;   /* It has exited since then, so the result must be discarded. */
-    bool is_settled;   /* It has been put, rejected, or has failed to be inspected. */
-    bool is_put;       /* The inventory has its instance. */
-    bool is_unseen;    /* It has been created or started, has got no signal, and is not put. */
-    uint32_t retry_ms; /* the delay after the last failed inspection, or 0 */
+    bool is_stale;                    /* It has changed since the inspection in progress began. */
+    bool has_exited;                  /* It has exited since then, so the result must be discarded. */
+    bool is_settled;                  /* It has been put, rejected, or has failed to be inspected. */
+    struct lifecycle_verdict verdict; /* that of the latest put */
+    bool is_put;                      /* The inventory has its instance. */
+    bool is_unseen;                   /* It has been created or started, has got no signal, and is not put. */
+    uint32_t retry_ms;                /* the delay after the last failed inspection, or 0 */
     uint64_t inspect_at_ms, inspected_ms;
     json_t *inherited;      /* labels_of_image, once it is known */
     json_t *exit_record;    /* api_container_of_exit, if it has exited before any translation; else NULL */

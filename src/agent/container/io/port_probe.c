@@ -12,6 +12,7 @@
 
 #include "base/io/timer.h"
 #include "base/list.h"
+#include "platform/net/sockopt.h"
 
 #define CONNECT_TIMEOUT_MS 2000 /* allows for one lost SYN */
 #define PROXY_WAIT_MS      500
@@ -86,6 +87,8 @@ static void on_io(struct ev_loop *loop, ev_io *io, int revents)
 static void connect_to(struct port_probe *p, const struct addrinfo *to)
 {
     p->fd = socket(to->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (p->fd >= 0 && !p->is_proxied)
+        hide_connection(p->fd);
     if (p->fd < 0) {
         finish_after(p, 0, errno == EAFNOSUPPORT ? PORT_UNREACHABLE : PORT_UNKNOWN);
     } else if (connect(p->fd, to->ai_addr, to->ai_addrlen) != 0 && errno != EINPROGRESS) {

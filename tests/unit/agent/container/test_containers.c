@@ -443,7 +443,7 @@ static void test_a_refusing_address_is_omitted_until_it_accepts(void **state)
 
 static void test_an_omitted_address_finally_costs_one_probe_per_minute(void **state)
 {
-    DESCRIBE(.networks = DUAL_STACK);
+    DESCRIBE(.networks = DUAL_STACK, .health = "healthy"); /* Otherwise its open port is watched. */
     f.ipv6_ports[80] = PORT_OPEN;
     start();
     assert_did("put a fd00::2:80 passing starting; ");

@@ -51,9 +51,23 @@ static void test_port_must_open_first(void **state)
     assert_int_equal(lifecycle_next_probe_ms(&l), T0_MS + 905000);
     lifecycle_probed(&l, PORT_OPEN, T0_MS + 905000);
     assert_int_equal(lifecycle_verdict(&l).health, CHECK_PASSING);
-    assert_int_equal(lifecycle_next_probe_ms(&l), LIFECYCLE_NEVER);
     lifecycle_advance(&l, T0_MS + 905000);
     assert_int_equal(lifecycle_deadline_ms(&l), LIFECYCLE_NEVER);
+}
+
+static void test_open_port_stays_watched_unless_a_proxy_has_it(void **state)
+{
+    struct container_lifecycle l = inspected(CHECK_NONE);
+    lifecycle_probed(&l, PORT_OPEN, T0_MS);
+    assert_in_range(lifecycle_next_probe_ms(&l), T0_MS + 1, T0_MS + 1500);
+    lifecycle_probed(&l, PORT_UNREACHABLE, T0_MS + 1500); /* Its accept queue may be full. */
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_PASSING);
+    lifecycle_probed(&l, PORT_CLOSED, T0_MS + 3000);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_CRITICAL);
+
+    l.is_proxied = true;
+    lifecycle_probed(&l, PORT_OPEN, T0_MS + 3050);
+    assert_int_equal(lifecycle_next_probe_ms(&l), LIFECYCLE_NEVER);
 }
 
 static void test_start_allowance(void **state)
@@ -279,6 +293,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_port_must_open_first),
+        cmocka_unit_test(test_open_port_stays_watched_unless_a_proxy_has_it),
         cmocka_unit_test(test_port_that_cannot_be_probed_does_not_matter),
         cmocka_unit_test(test_healthcheck_overrules_the_port),
         cmocka_unit_test(test_paused_and_stopping),
