@@ -27,8 +27,12 @@ struct inventory_options {
 
 struct inventory *inventory_new(const struct inventory_options *o, uint64_t now_ms);
 void inventory_free(struct inventory *v); /* also frees its sources; accepts NULL */
-/* Sets the host's address, which must be valid for an instance. Until then nothing is checked or listed. */
-void inventory_set_address(struct inventory *v, const char *address);
+/* Sets the host's address, which must be valid for an instance. Until then nothing is checked or listed. `outer` is
+ * that of struct agent_host. */
+void inventory_set_address(struct inventory *v, const char *address, const char *outer);
+/* Moves each instance without a stated address between that `outer` and loopback, as the function decides. */
+typedef bool inventory_listener_fn(void *arg, const char *outer, const struct instance_spec *d, bool is_on_loopback);
+void inventory_follow_listeners(struct inventory *v, inventory_listener_fn *needs_loopback, void *arg);
 
 /* Returns whether every source has ended a listing. */
 bool inventory_is_complete(const struct inventory *v);

@@ -150,6 +150,7 @@ size_t local_stated_index(const struct local_instance *i, size_t k)
 struct spec_parts {
     const struct agent_host *host;
     const char *address; /* NULL keeps the address */
+    bool is_on_loopback;
     char id[INSTANCE_ID_MAX + 1], source[SOURCE_MAX + 1];
     char host_address[ADDRESS_TEXT_MAX]; /* the first of host->address, because a Consul node has only one */
     const char **checks;
@@ -238,7 +239,7 @@ static void set_target(struct spec_input *in, const struct spec_parts *p)
     if (p->address != NULL)
         in->address = p->address;
     if (strcmp(in->address, SOURCE_HOST_ADDRESS) == 0)
-        in->address = p->host->address;
+        in->address = p->host->outer[0] == '\0' || p->is_on_loopback ? p->host->address : p->host->outer;
     in->id = p->id;
     in->checks = p->checks;
     in->n_checks = p->n_checks;
@@ -264,6 +265,7 @@ static int derive_registered(const struct local_instance *i, const struct agent_
 {
     const struct instance_spec *d = i->stated.spec;
     struct spec_parts p = {.host = host,
+                           .is_on_loopback = i->is_on_loopback,
                            .checks = arena_alloc(arena, (d->n_checks + 1U) * sizeof(*p.checks)),
                            .meta = arena_alloc(arena, d->n_meta * sizeof(*p.meta))};
 
@@ -297,6 +299,7 @@ static int derive_probed(const struct local_instance *i, const struct agent_host
 {
     const struct instance_spec *d = i->stated.spec;
     struct spec_parts p = {.host = host,
+                           .is_on_loopback = i->is_on_loopback,
                            .address = i->stated.check_address,
                            .checks = arena_alloc(arena, d->n_checks * sizeof(*p.checks))};
     for (size_t k = 0; k < d->n_checks; k++)

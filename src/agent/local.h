@@ -12,6 +12,7 @@ struct agent_host {
     char name[NODE_NAME_MAX + 1];   /* up to the first dot */
     char node[NODE_NAME_MAX + 1];   /* the whole name, or "localhost" to let the server name the Consul node */
     char address[ADDRESS_TEXT_MAX]; /* "" while it is unknown */
+    char outer[ADDRESS_TEXT_MAX];   /* If not "", `address` is on loopback, and instances get this one if they can. */
     char suffix[AGENT_SUFFIX_LEN + 1];
 };
 
@@ -23,6 +24,7 @@ struct local_instance {
     char ***commands;                 /* for each check of the stated spec, its argv or NULL */
     struct instance_spec *registered; /* NULL until local_derive succeeds */
     struct instance_spec *probed;     /* has only the checks that the agent runs; NULL if there are none */
+    bool is_on_loopback;              /* Its program does not listen on agent_host.outer. */
     char strings[];                   /* those of `stated` */
 };
 

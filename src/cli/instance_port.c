@@ -76,7 +76,9 @@ static bool has_passing_check(const struct reply *instance)
     for (size_t k = 0; k < checks->n; k++) {
         enum check_status status = check_status_parse(reply_field_text(&checks->items[k], "status", ""));
         bool merely_runs = cstr_equal(reply_field_text(&checks->items[k], "output", NULL), CONTAINER_RUNS);
-        if ((status == CHECK_PASSING || status == CHECK_WARNING) && !merely_runs)
+        bool is_suspicion =
+            status == CHECK_WARNING && check_is_of_port(reply_field_text(&checks->items[k], "check", ""));
+        if ((status == CHECK_PASSING || status == CHECK_WARNING) && !merely_runs && !is_suspicion)
             return true;
     }
     return false;

@@ -35,17 +35,17 @@ static void set_unit_status(const char *state, const char *detail)
 
 /* ── callbacks ── */
 
-/* Judges a ready instance without checks by its port, and starts over at a new address. */
+/* Judges a ready instance by its port, and starts over at a new address. */
 static void update_port_check(struct keepalive *k)
 {
     const struct registration *r = k->registration;
-    bool has_checks = r->is_unready || registration_value(r, ATTRIBUTE_CHECK) != NULL;
-    if (has_checks || strcmp(k->port_address, r->address) == 0)
+    if (r->is_unready || strcmp(k->port_address, r->address) == 0)
         return;
     CSTR_COPY(k->port_address, r->address);
     uint16_t port = (uint16_t)number_or(r->port, UINT16_MAX, 0);
     bool applies = port_check_init(&k->port, r->address, port, r->is_udp, registration_meta(r, PORT_CHECK_KEY));
-    k->lease.port = applies ? &k->port : NULL;
+    k->port.has_other_checks = registration_value(r, ATTRIBUTE_CHECK) != NULL;
+    k->lease.port = applies && !registration_covers_port(r) ? &k->port : NULL;
 }
 
 static int update_own_address(struct keepalive *k, struct err *e)

@@ -1,6 +1,6 @@
 /* Completes the instance list of `rollcall ls` with lease times and check results from the cluster nodes that own the
  * instances. It sends the same LIST to every node that owns one of the instances, and merges the entries that the node
- * owns.
+ * owns. The instances of an explanation are completed in the same way.
  *
  * If a node is unreachable, is stalled or rejects the password, its instances are shown without a remaining lease time.
  * The essential data is already in the list, so the timeout is short. */
@@ -14,7 +14,19 @@
 
 #define OPEN_TIMEOUT_MS 500 /* for connecting and HELLO; the LIST that follows may take longer */
 
+struct owner_request {
+    const char *argv[3];
+    size_t argc;
+    const char *field; /* of the reply, which has the instances; NULL if the reply is their list */
+};
+
 /* ── fields ── */
+
+static struct reply *instances_in(struct reply *reply, const char *field)
+{
+    const struct reply *list = field != NULL ? reply_field(reply, field) : NULL;
+    return list != NULL ? &reply->items[list - reply->items] : reply;
+}
 
 /* Sets the instance's field "owner" to `node` if it is null, which is how a server lists the instances that it owns
  * itself. */
@@ -68,12 +80,11 @@ static bool owns_any(struct reply *const *sorted, size_t n, const char *node)
     return false;
 }
 
-/* Lists the service at the cluster node `node`, and replaces the entries of `sorted` that this node owns with its
+/* Sends the request to the cluster node `node`, and replaces the entries of `sorted` that this node owns with its
  * versions. Changes nothing, silently, if the request fails. */
-static void query_node(const struct cli *cli, const char *service, const char *address, const char *node,
-                       struct reply **sorted, size_t n)
+static void query_node(const struct cli *cli, const struct owner_request *request, const char *address,
+                       const char *node, struct reply **sorted, size_t n)
 {
-    const char *argv[3];
     struct client_options options = cli->client;
     struct client c;
     struct reply remote;
@@ -84,8 +95,8 @@ static void query_node(const struct cli *cli, const char *service, const char *a
     if (client_open(&c, &e) != 0)
         return;
     options.timeout_ms = cli->client.timeout_ms;
-    if (client_call(&c, argv, client_list_request(service, argv), &remote, &e) == 0) {
-        merge_instances(sorted, n, &remote, node);
+    if (client_call(&c, request->argv, request->argc, &remote, &e) == 0) {
+        merge_instances(sorted, n, instances_in(&remote, request->field), node);
         reply_fini(&remote);
     }
     client_close(&c);
@@ -95,7 +106,8 @@ static void query_node(const struct cli *cli, const char *service, const char *a
 
 /* Completes the instances in `list` from their owners. `nodes` is the reply to NODES. The node that sent `list` is only
  * named as the owner of its instances; every other live node that owns any is queried. */
-static void query_nodes(const struct cli *cli, const char *service, const struct reply *nodes, struct reply *list)
+static void query_nodes(const struct cli *cli, const struct owner_request *request, const struct reply *nodes,
+                        struct reply *list)
 {
     struct reply **sorted = xcalloc(list->n, sizeof(*sorted));
     for (size_t i = 0; i < list->n; i++)
@@ -109,18 +121,36 @@ static void query_nodes(const struct cli *cli, const char *service, const struct
             for (size_t k = 0; k < list->n; k++)
                 name_owner(sorted[k], name); /* Instances of other nodes keep their owner. */
         else if (address != NULL && owns_any(sorted, list->n, name))
-            query_node(cli, service, address, name, sorted, list->n);
+            query_node(cli, request, address, name, sorted, list->n);
     }
     free(sorted);
 }
 
-bool owners_fetch(struct cli *cli, const char *service, struct reply *list)
+static bool complete(const struct cli *cli, const struct owner_request *request, struct reply *list)
 {
     struct reply nodes;
     cli_fetch_optional(cli, "NODES", NULL, &nodes);
     bool is_cluster = nodes.n > 0;
     if (is_cluster)
-        query_nodes(cli, service, &nodes, list);
+        query_nodes(cli, request, &nodes, list);
     reply_fini(&nodes);
     return is_cluster;
+}
+
+bool owners_fetch(struct cli *cli, const char *service, struct reply *list)
+{
+    struct owner_request request = {.field = NULL};
+    request.argc = client_list_request(service, request.argv);
+    return complete(cli, &request, list);
+}
+
+void owners_explain(const struct cli *cli, const char *name, struct reply *explanation)
+{
+    const struct owner_request request = {.argv = {"EXPLAIN", name}, .argc = 2, .field = "instances"};
+    struct reply *list = instances_in(explanation, request.field);
+    bool has_owner = false;
+    for (size_t i = 0; i < list->n; i++)
+        has_owner |= owner_of(&list->items[i])[0] != '\0';
+    if (has_owner)
+        (void)complete(cli, &request, list);
 }

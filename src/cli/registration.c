@@ -193,15 +193,34 @@ void registration_comment_on_name(const struct registration *r, bool is_json)
                  r->service);
 }
 
+/* Parses the next valid check from the option at *at into `out` and `strings`. Returns false if there is none. */
+static bool next_check(const struct registration *r, size_t *at, char strings[CHECK_STRINGS_MAX],
+                       struct check_spec *out)
+{
+    while (*at < r->n_options) {
+        size_t i = (*at)++;
+        if (is_keyword_at(r, i, ATTRIBUTE_CHECK) && check_spec_parse(r->options[i + 1], strings, out, NULL) == 0)
+            return true;
+    }
+    return false;
+}
+
+bool registration_covers_port(const struct registration *r)
+{
+    char strings[CHECK_STRINGS_MAX];
+    struct check_spec check;
+    for (size_t at = 0; next_check(r, &at, strings, &check);)
+        if (check_covers_port(&check, r->address, (uint16_t)number_or(r->port, UINT16_MAX, 0)))
+            return true;
+    return false;
+}
+
 /* Parses the first check of localhost into `out` and `strings`. Returns false if there is none. */
 static bool find_loopback_check(const struct registration *r, char strings[CHECK_STRINGS_MAX], struct check_spec *out)
 {
-    for (size_t i = 0; i < r->n_options; i++) {
-        if (!is_keyword_at(r, i, ATTRIBUTE_CHECK))
-            continue;
-        if (check_spec_parse(r->options[i + 1], strings, out, NULL) == 0 && loopback_check_is_literal(out))
+    for (size_t at = 0; next_check(r, &at, strings, out);)
+        if (loopback_check_is_literal(out))
             return true;
-    }
     return false;
 }
 

@@ -89,11 +89,10 @@ static size_t encode(struct lease_client *c, struct lease *l, enum lease_request
         return 1;
     }
     if (request == SEND_FAILURES || request == SEND_REPORTS) {
-        if (l->port != NULL)
-            return port_check_encode_report(l, request == SEND_FAILURES, out);
-        if (c->callbacks->encode_reports == NULL)
-            return 0;
-        return c->callbacks->encode_reports(c, l, request == SEND_FAILURES, out);
+        size_t n = l->port != NULL ? port_check_encode_report(l, request == SEND_FAILURES, out) : 0;
+        if (c->callbacks->encode_reports != NULL)
+            n += c->callbacks->encode_reports(c, l, request == SEND_FAILURES, out);
+        return n;
     }
 
     const char *argv[6] = {commands[request].name, l->service, l->id, commands[request].keyword};

@@ -7,6 +7,7 @@
 
 #include "base/text/cstr.h"
 #include "client/server_info.h"
+#include "control/health/io/port_check.h"
 #include "platform/net/socket_address.h"
 
 #define PROBE_TIMEOUT_MS 500
@@ -29,6 +30,22 @@ static bool may_listen_on(const struct own_address *a, const char *address)
     return true;
 }
 
+/* Sets a->outer, and returns whether the program is to be registered there. */
+static bool follows_listener(struct own_address *a, const char *info)
+{
+    server_info_field(info, "default_address", a->outer, sizeof(a->outer));
+    if (host_is_loopback(a->outer) || !own_address_is_local(a->outer))
+        a->outer[0] = '\0';
+    if (a->outer[0] == '\0' || a->followed_port == 0)
+        return false;
+
+    struct port_scan scan = {.is_read = false};
+    bool is_on_loopback = host_is_loopback(a->text);
+    is_on_loopback = port_scan_needs_loopback(&scan, a->outer, a->followed_port, a->is_udp, is_on_loopback);
+    port_scan_fini(&scan);
+    return !is_on_loopback;
+}
+
 /* Adopts the default address in a local server's reply to INFO, if the program can be reached there. `local` is the
  * connection's own address. */
 static void adopt_default(struct own_address *a, const char *info, const char *local)
@@ -38,6 +55,11 @@ static void adopt_default(struct own_address *a, const char *info, const char *l
     a->is_configured = server_info_number(info, "default_address_configured") == 1;
     if (host_is_loopback(address) && !host_is_loopback(local))
         CSTR_COPY(address, local); /* The server has found no uplink, but the user has. */
+
+    if (host_is_loopback(address) && !a->is_configured) {
+        strcpy(a->text, follows_listener(a, info) ? a->outer : address);
+        return;
+    }
 
     if (address[0] == '\0' || strcmp(address, a->text) == 0)
         return;
@@ -76,6 +98,7 @@ int own_address_update(struct own_address *a, struct client *c, bool is_register
     client_server_address(c, server);
     if (!is_registered)
         strcpy(a->text, local);
+    a->outer[0] = '\0';
     a->is_server_local = host_is_loopback(server) || strcmp(server, local) == 0;
     if (a->is_server_local)
         return ask_server(a, c, local, e);

@@ -1,7 +1,7 @@
 /* Chooses the IP address under which a client registers an instance if the user gives none. With a server on another
  * host, it is the one that reaches that server. With a server on this host, it is that server's default address, so
  * that the client and the server cannot disagree. A default on loopback gives way to a better address of the
- * connection. */
+ * connection, or else to the host's address if the program listens there. */
 #ifndef CLIENT_OWN_ADDRESS_H
 #define CLIENT_OWN_ADDRESS_H
 
@@ -10,6 +10,10 @@
 
 struct own_address {
     char text[ADDRESS_TEXT_MAX];
+    /* The host's address while the server listens only on loopback, or else "". See port_scan_needs_loopback. */
+    char outer[ADDRESS_TEXT_MAX];
+    uint16_t followed_port; /* The caller may set these, and `text` is then `outer` if that port allows it. */
+    bool is_udp;
     const char *port;     /* the program's TCP port, or NULL if it must not be probed */
     bool is_server_local; /* The server of the last update is on this host. */
     bool is_configured;   /* That server's configuration sets its default address. */

@@ -8,21 +8,19 @@
 void port_check_plan(struct lease *l, uint64_t now_ms)
 {
     struct port_check *p = l->port;
-    p->was_accepted |= p->is_requested && l->is_registered;
+    p->was_accepted = p->is_requested && (p->was_accepted || l->is_registered);
     /* A quota or a full store refuses the changed registration, but still lets the previous one renew the lease. */
     if (p->is_requested && !p->was_accepted && l->has_failed)
         p->omitted_until_ms = now_ms + OMISSION_MS;
-    bool is_omitted = now_ms < p->omitted_until_ms && p->state.status == CHECK_PASSING;
-    bool is_wanted = check_has_results(&p->state) && !is_omitted;
+    bool is_omitted = now_ms < p->omitted_until_ms && p->state.status != CHECK_CRITICAL;
+    bool is_wanted = port_check_form(p) != NULL && !is_omitted;
     l->has_new_spec |= is_wanted != p->is_requested;
     p->is_requested = is_wanted;
 }
 
 const char *port_check_text(const struct port_check *p)
 {
-    if (p == NULL || !p->is_requested)
-        return NULL;
-    return p->state.status == CHECK_PASSING ? CHECK_OF_OPEN_PORT : CHECK_OF_PORT;
+    return p != NULL && p->is_requested ? port_check_form(p) : NULL;
 }
 
 size_t port_check_encode_report(struct lease *l, bool only_failures, struct buf *requests)

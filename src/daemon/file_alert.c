@@ -65,16 +65,12 @@ void file_alert_start(struct server *s)
     judge(s);
 }
 
-static void describe_unserved(const char *file, const struct default_address *own, char *out, size_t cap)
+static void describe_unserved(const char *file, char *out, size_t cap)
 {
-    char first_step[ERR_TEXT_MAX] = "see the agent's log there, or";
-    if (!own->is_configured && strcmp(own->text, own->for_local_clients) != 0) /* The agent would use loopback. */
-        snprintf(first_step, sizeof(first_step),
-                 "first set [registry] services_address = %.45s and reload rollcalld, and then", own->text);
     snprintf(out, cap,
-             "%.120s needs the agent for a script check, but none on the server's host serves it; %.140s start the "
-             "agent: sudo systemctl enable --now rollcall-agent",
-             file, first_step);
+             "%.120s needs the agent for a script check, but none on the server's host serves it; see the agent's "
+             "log there, or start the agent: sudo systemctl enable --now rollcall-agent",
+             file);
 }
 
 void file_alert_self_check(struct server *s)
@@ -94,7 +90,7 @@ void file_alert_self_check(struct server *s)
     if (a->reason.code != 0) {
         c.reason = a->reason.text;
     } else if (status.unserved_file != NULL) {
-        describe_unserved(status.unserved_file, &s->network->address, text, sizeof(text));
+        describe_unserved(status.unserved_file, text, sizeof(text));
         c.reason = text;
         c.is_tentative = !a->has_waited; /* Also at startup, because the agent starts after the server. */
     }

@@ -169,6 +169,7 @@ static int start_servicefile(struct server *s, void *self, const struct module_s
         .registry = s->registry,
         .host_name = s->node.name,
         .default_address = s->network->address.text,
+        .local_address = s->network->address.for_local_clients,
         .network = &s->network->current,
         .has_state_dir = server_has_state_dir(s),
     };

@@ -306,7 +306,7 @@ static void start_agent(struct world_client *c, bool is_reboot)
                                               .on_status = ignore_status};
     const struct source_instance stated = {.service = c->lease.service, .spec = c->spec, .origin = "file"};
     c->inventory = inventory_new(&options, now_ms(c));
-    inventory_set_address(c->inventory, c->address);
+    inventory_set_address(c->inventory, c->address, "");
     must(source_put(inventory_add_source(c->inventory), "file", &stated, 1, NULL) == 0);
     c->manifest = inventory_manifest(c->inventory);
     spec_unref(c->spec);

@@ -42,6 +42,7 @@ struct agent {
     struct uplink *uplink;
     struct resolver_check resolver_check;
     ev_prepare before_wait;
+    ev_timer listeners; /* runs while instances follow their listeners */
     ev_signal on_term, on_int, on_hup;
     bool has_facts, has_new_facts;
     bool must_leave; /* Deregister before exiting. */
@@ -85,6 +86,24 @@ static void log_status(const char *service, const struct instance_spec *register
               check_output_public(state->output, state->public_len, text), NULL);
 }
 
+static bool needs_loopback(void *scan, const char *outer, const struct instance_spec *d, bool is_on_loopback)
+{
+    return port_scan_moves_spec(scan, outer, d, is_on_loopback);
+}
+
+static void follow_listeners(struct agent *a)
+{
+    struct port_scan scan = {.is_read = false};
+    if (ev_is_active(&a->listeners))
+        inventory_follow_listeners(a->inventory, needs_loopback, &scan);
+    port_scan_fini(&scan);
+}
+
+static void on_listeners(struct ev_loop *loop, ev_timer *timer, int revents)
+{
+    follow_listeners(CONTAINER_OF(timer, struct agent, listeners));
+}
+
 static void on_facts(void *arg, const struct agent_facts *facts)
 {
     struct agent *a = arg;
@@ -94,7 +113,9 @@ static void on_facts(void *arg, const struct agent_facts *facts)
     }
     strcpy(a->checker.token_file, facts->token_file);
     directory_set_facts(a->directory, facts);
-    inventory_set_address(a->inventory, facts->own.text);
+    inventory_set_address(a->inventory, facts->own.text, facts->own.outer);
+    a->listeners.repeat = facts->own.outer[0] != '\0' ? CHECK_ADAPTIVE_INTERVAL_MS / 1000.0 : 0;
+    ev_timer_again(a->loop, &a->listeners);
     if (a->containers != NULL)
         containers_set_host_address(a->containers, facts->own.text, facts->own.is_configured);
     a->has_facts = a->has_new_facts = true;
@@ -115,6 +136,7 @@ static void before_wait(struct ev_loop *loop, ev_prepare *watcher, int revents)
     if (!a->has_facts || !has_news)
         return;
     a->has_new_facts = false;
+    follow_listeners(a);
     uplink_submit(a->uplink, inventory_manifest(a->inventory), directory_is_shared(a->directory));
 }
 
@@ -170,6 +192,7 @@ static int start(struct agent *a, struct err *e)
                                         .on_rejected = log_rejection};
     ev_set_allocator(xrealloc_or_free);
     a->loop = xcheck(ev_loop_new(EVFLAG_AUTO | EVFLAG_NOENV));
+    ev_init(&a->listeners, on_listeners);
     a->inventory = inventory_new(&o, clock_mono_ms());
     int rc = checker_init(&a->checker, a->loop, a->inventory, &a->options, e);
     if (rc == 0)
@@ -307,6 +330,7 @@ static int dry_run(struct agent *a)
     /* A directory that cannot be listed would never be complete. */
     while (!inventory_is_complete(a->inventory) && !directory_has_failed(a->directory))
         ev_run(a->loop, EVRUN_ONCE);
+    follow_listeners(a);
     struct manifest *m = inventory_manifest(a->inventory);
     preview_write(m, a->cli.is_json, &out);
     verify_rights(m, &c);

@@ -40,8 +40,10 @@ int facts_update(struct agent_facts *f, const char *address, struct client *c, s
         rc = own_address_update(&own, c, address != NULL || own.text[0] != '\0', e);
     if (rc == 0) /* Half a result would count as registered at the next attempt. */
         f->own = own;
-    if (address != NULL)
+    if (address != NULL) {
         CSTR_COPY(f->own.text, address);
+        f->own.outer[0] = '\0';
+    }
     return rc;
 }
 
@@ -49,5 +51,6 @@ bool facts_equal(const struct agent_facts *a, const struct agent_facts *b)
 {
     if (strcmp(a->token_file, b->token_file) != 0 || a->own.is_configured != b->own.is_configured)
         return false;
-    return strcmp(a->own.text, b->own.text) == 0 && a->server_files_hash == b->server_files_hash;
+    bool has_same_addresses = strcmp(a->own.text, b->own.text) == 0 && strcmp(a->own.outer, b->own.outer) == 0;
+    return has_same_addresses && a->server_files_hash == b->server_files_hash;
 }

@@ -114,6 +114,15 @@ static uint64_t endpoint_hash(const char *address, uint16_t port)
     return hash_text(address, port);
 }
 
+/* Returns whether the check is that of a port that has lost its listener, and not of one that is only suspected. */
+static bool shows_lost_listener(const struct reply *listed, const struct reply *check)
+{
+    bool is_critical = check_status_parse(reply_field_text(check, "status", "")) == CHECK_CRITICAL;
+    bool is_closed = finding_parse(reply_field_text(listed, "finding", "")) == FINDING_CLOSED;
+    bool is_suspected = is_closed || reply_field(check, "witness") != NULL;
+    return check_is_of_port(reply_field_text(check, "check", "")) && is_critical && !is_suspected;
+}
+
 static void adopt(struct leases *l, const struct reply *listed)
 {
     const char *service = reply_field_text(listed, "service", "");
@@ -136,7 +145,7 @@ static void adopt(struct leases *l, const struct reply *listed)
     const struct reply *checks = reply_field_list(listed, "checks");
     if (!is_starting || checks->n != 1)
         assume_results(a);
-    if (checks->n > 0 && check_is_of_port(reply_field_text(&checks->items[0], "check", ""))) {
+    if (checks->n > 0 && shows_lost_listener(listed, &checks->items[0])) {
         uint16_t port = (uint16_t)reply_field_number(listed, "port", 0);
         a->watched_endpoint = endpoint_hash(reply_field_text(listed, "address", ""), port);
     }
@@ -300,12 +309,13 @@ static uint64_t hash_reports(const struct manifest_item *item)
     return hash;
 }
 
-/* Judges a new definition by its port, unless it has a check. Every container has one. The state directory may not
- * have what an earlier agent has seen, and a dead daemon must not return to DNS for that reason. */
+/* Judges a new definition by its port. The state directory may not have what an earlier agent has seen, and a dead
+ * daemon must not return to DNS for that reason. */
 static void start_port_check(const struct leases *l, struct agent_lease *a)
 {
     char address[ADDRESS_TEXT_MAX];
-    a->lease.port = port_check_define(&a->port_check, a->spec, l->state_path) ? &a->port_check : NULL;
+    bool applies = port_check_define(&a->port_check, a->spec, a->item->is_port_covered, l->state_path);
+    a->lease.port = applies ? &a->port_check : NULL;
     if (a->lease.port != NULL && endpoint_hash(spec_address(a->spec, address), a->spec->port) == a->watched_endpoint)
         port_check_assume_listener(a->lease.port);
 }

@@ -40,6 +40,8 @@ struct explain_row {
     const char *id, *state;
     const struct served_rule
         *rule;           /* NULL if the instance has vanished; `state` then names the event that removed it */
+    const char *finding; /* NULL unless it says more than the state */
+    const char *owner;   /* another node that knows the details of that finding, or NULL */
     const char *cause;   /* may be "" */
     const char *outlook; /* why and until when it is served although it is not up, or NULL */
     const char *source;  /* NULL if unknown */
@@ -214,6 +216,10 @@ static void write_row(struct explanation *x, const struct explain_row *row)
     writer_bool(x->w, "served", is_served);
     if (row->rule != NULL)
         writer_text(x->w, "reason", row->rule->name);
+    if (row->finding != NULL)
+        writer_text(x->w, "finding", row->finding);
+    if (row->owner != NULL)
+        writer_text(x->w, "owner", row->owner);
     writer_number(x->w, "since_us", row->since_us);
     writer_text(x->w, "source", row->source);
     writer_text(x->w, "text", text);
@@ -243,11 +249,14 @@ static void write_instance(struct explanation *x, const struct instance *i)
         .id = i->spec->id,
         .state = instance_state_name(i->verdict.state),
         .rule = &served_rules[reason],
+        .finding = finding_is_notable(i->verdict.finding) ? finding_rules[i->verdict.finding].name : NULL,
         .cause = describe_cause(x, i, reason, cause),
         .outlook = describe_outlook(x, i, reason, outlook),
         .source = registry_source(x->context->registry, i, source),
         .is_exact = is_about(change, i) && change->old_state != i->verdict.state,
     };
+    if (row.finding != NULL && i->remote_owner != NULL)
+        row.owner = i->remote_owner->name;
     if (alert != NULL && alert_kind_is_failure(alert->kind))
         row.since_us = alert->wall_us;
     else if (change != NULL)

@@ -36,6 +36,10 @@ static const char *visible_output(const struct render_context *context, const st
 /* Writes a check's definition and latest result, and whether it is the instance's own or inherited from its service. */
 static void write_check(struct writer *w, const struct render_context *context, const struct instance *i, size_t k)
 {
+    static const char *const witness_names[] = {[WITNESS_PENDING] = "pending",
+                                                [WITNESS_ACCEPTED] = "accepted",
+                                                [WITNESS_REFUSED] = "refused",
+                                                [WITNESS_UNREACHED] = "unreached"};
     const struct check_state remote = {.since_ms = context->time->now_ms}; /* Only its owner has the details. */
     const struct check_state *state = k < instance_n_checks(i) ? &i->checks->states[k] : &remote;
     const struct check_spec *check = instance_check_spec(i, k);
@@ -51,6 +55,8 @@ static void write_check(struct writer *w, const struct render_context *context, 
     writer_text(w, "status", check_status_name(outcome_status(outcome)));
     writer_number(w, "since_ms", elapsed_ms(context, state->since_ms));
     writer_text(w, "output", visible_output(context, i, state, buffer));
+    if (state->witness != WITNESS_NONE)
+        writer_text(w, "witness", witness_names[state->witness]);
     if (failure != FAILURE_NONE)
         writer_text(w, "failure", failure_kind_name(failure));
     writer_close_map(w);

@@ -65,6 +65,10 @@ void render_service_fields(struct writer *w, const struct render_context *contex
     uint32_t n_unresolved = count_unresolved(s);
     if (n_unresolved > 0)
         writer_number(w, "unresolved", n_unresolved);
+    if (s != NULL && s->n_closed > 0)
+        writer_number(w, "closed", s->n_closed);
+    if (s != NULL && s->n_unverified > 0)
+        writer_number(w, "unverified", s->n_unverified);
     if (s != NULL && s->is_hidden)
         writer_bool(w, "hidden", true);
     if (s != NULL && publish_is_withheld(context->publisher, s->folded))

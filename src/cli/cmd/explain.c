@@ -5,6 +5,7 @@
 #include "base/buf.h"
 #include "cli/cmd/table.h"
 #include "cli/input/instance.h"
+#include "cli/owners.h"
 #include "client/cmdline/screen.h"
 #include "model/spec/spec.h"
 
@@ -53,7 +54,10 @@ static int request(struct cli *cli, const struct args *a, struct reply *out)
         snprintf(instance_name, sizeof(instance_name), "%s.%s", instance.id, instance.service);
         name = instance_name;
     }
-    return cli_request(cli, (const char *[]){"EXPLAIN", name}, 2, REPLY_LIST, out);
+    status = cli_request(cli, (const char *[]){"EXPLAIN", name}, 2, REPLY_LIST, out);
+    if (status == CLI_OK)
+        owners_explain(cli, name, out);
+    return status;
 }
 
 int cli_cmd_explain(struct cli *cli, struct args *a)

@@ -95,6 +95,7 @@ static void write_issues(const struct reply *service, struct buf *out)
     write_states(service, out);
     write_count(service, "unresolved", out);
     write_count(service, "silent", out);
+    write_count(service, "unverified", out);
     const char *absence = reason_for_absence(service);
     if (absence != NULL) {
         buf_separate(out, ", ");
@@ -224,12 +225,13 @@ static bool any_has_tag(const struct reply *instances, const char *tag)
     return false;
 }
 
-/* Returns true if a check's result explains a problem: it does not pass, it is the last word of a silent agent, or none
- * of the `instances` has its tag. */
+/* Returns true if a check's result explains a problem: it does not pass, it is the last word of a silent agent, its
+ * instance is unverified, or none of the `instances` has its tag. */
 static bool explains_problem(const struct reply *instances, const struct reply *instance, const struct reply *check)
 {
     const char *tag = reply_field_text(check, "tag", "");
-    if (reply_field_number(instance, "silent_ms", -1) >= 0)
+    bool is_unverified = finding_parse(reply_field_text(instance, "finding", "")) == FINDING_UNVERIFIED;
+    if (reply_field_number(instance, "silent_ms", -1) >= 0 || is_unverified)
         return true;
     if (tag[0] != '\0')
         return !any_has_tag(instances, tag);

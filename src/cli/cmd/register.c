@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/text/number.h"
 #include "cli/cmd/table.h"
 #include "cli/keepalive.h"
 #include "cli/signals.h"
@@ -73,7 +74,7 @@ static int register_once(struct cli *cli, const struct registration *r)
 /* Registers at this host's default address, which --keep then follows. Returns the exit status. */
 static int register_own_address(struct cli *cli, struct registration r, bool should_keep)
 {
-    struct own_address own = {.port = NULL};
+    struct own_address own = {.followed_port = (uint16_t)number_or(r.port, UINT16_MAX, 0), .is_udp = r.is_udp};
     struct err e = {.code = 0};
     r.address = own.text;
     if (should_keep)

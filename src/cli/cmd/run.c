@@ -18,6 +18,7 @@
 #include "base/io/clock.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/text/number.h"
 #include "cli/child.h"
 #include "cli/cmd/table.h"
 #include "cli/keepalive.h"
@@ -140,6 +141,8 @@ static bool is_port_open_at(const struct run *r, const char *address)
 static bool is_port_open(const struct run *r)
 {
     if (r->local_address[0] != '\0' && is_port_open_at(r, r->local_address))
+        return true;
+    if (r->own_address.outer[0] != '\0' && is_port_open_at(r, r->own_address.outer))
         return true;
     return is_port_open_at(r, r->registration.address);
 }
@@ -319,6 +322,8 @@ static bool find_local_address(struct run *r)
     client_local_address(&c, r->local_address);
     client_close(&c);
     r->registration.address = strcpy(r->own_address.text, r->local_address);
+    r->own_address.followed_port = (uint16_t)number_or(r->registration.port, UINT16_MAX, 0);
+    r->own_address.is_udp = r->registration.is_udp;
     r->keepalive.own_address = &r->own_address;
     return is_reachable;
 }

@@ -98,21 +98,6 @@ static void test_own_files(struct doctor *d)
         passes(d, "the agent", TEST_AGENT ONLY_ERRORS);
 }
 
-/* The agent of a server that listens only on loopback would move the file's instances to 127.0.0.1. */
-static void check_services_address(struct doctor *d)
-{
-    char of_files[ADDRESS_TEXT_MAX], of_agent[ADDRESS_TEXT_MAX];
-    doctor_info(d, "default_address", of_files, sizeof(of_files));
-    doctor_info(d, "local_client_address", of_agent, sizeof(of_agent));
-    if (server_info_number(buf_cstr(&d->info), "default_address_configured") == 1 || strcmp(of_files, of_agent) == 0)
-        return;
-
-    doctor_advise_config(d, "reload");
-    buf_printf(&d->advice, "[registry]\nservices_address = %s\n", of_files);
-    doctor_report(d, DOCTOR_WARNING, "before you start the agent, set this address, or the agent registers %s",
-                  of_agent);
-}
-
 static void check_unserved_file(struct doctor *d)
 {
     char path[PATH_MAX];
@@ -120,7 +105,6 @@ static void check_unserved_file(struct doctor *d)
     if (path[0] == '\0')
         return;
 
-    check_services_address(d);
     buf_puts(&d->advice, "On the server's host, run: sudo systemctl enable --now rollcall-agent\n"
                          "If the agent is running there, see: sudo journalctl -u rollcall-agent -n 20\n");
     doctor_report(d, DOCTOR_ERROR, "%s needs the agent for a script check, but none on the server's host serves it",

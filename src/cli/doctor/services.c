@@ -4,32 +4,54 @@
 
 #include <string.h>
 
+#include "cli/owners.h"
 #include "cli/registration.h"
+#include "control/health/io/port_check.h"
 #include "model/spec/spec.h"
 
 #define FAILING_SERVICES_MAX 3
 
-/* Returns the explanation's sentence about its first critical instance, or NULL. */
-static const char *first_failure(const struct reply *explanation)
+/* Returns the explanation's sentence about its first instance with this value in the field, or NULL. */
+static const char *first_example(const struct reply *explanation, const char *field, const char *value)
 {
     const struct reply *instances = reply_field_list(explanation, "instances");
     for (size_t i = 0; i < instances->n; i++)
-        if (strcmp(reply_field_text(&instances->items[i], "state", ""), "critical") == 0)
+        if (strcmp(reply_field_text(&instances->items[i], field, ""), value) == 0)
             return reply_field_text(&instances->items[i], "text", NULL);
     return NULL;
 }
 
-/* Warns that the service has the `problem`, with one instance as an example. */
-static void report_failure(struct doctor *d, const char *name, const char *problem)
+/* Warns that the service has the `problem`, with one instance as an example: one with the finding, or if that is NULL,
+ * a critical one. */
+static void report_problem(struct doctor *d, const char *name, const char *problem, const char *finding)
 {
     struct reply explanation;
     cli_fetch_optional(d->cli, "EXPLAIN", name, &explanation);
-    const char *example = first_failure(&explanation);
+    owners_explain(d->cli, name, &explanation);
+    const char *example = finding != NULL ? first_example(&explanation, "finding", finding)
+                                          : first_example(&explanation, "state", "critical");
     if (example != NULL)
         doctor_report(d, DOCTOR_WARNING, "%s %s; %s; see rollcall explain %s", name, problem, example, name);
     else
         doctor_report(d, DOCTOR_WARNING, "%s %s; see rollcall explain %s", name, problem, name);
     reply_fini(&explanation);
+}
+
+/* Returns the finding of instances whose address refuses connections or is in doubt, or NULL if there are none. */
+static const char *find_address_problem(const struct reply *service)
+{
+    if (reply_field(service, "closed") != NULL)
+        return "closed";
+    return reply_field(service, "unverified") != NULL ? "unverified" : NULL;
+}
+
+static void report_address_problem(struct doctor *d, const char *name, const char *finding)
+{
+    buf_puts(&d->advice, "Start the program, and let it listen on the instance's address, or on all addresses.\n"
+                         "If the port is redirected, give the instance the metadata " PORT_CHECK_KEY "=no.\n");
+    if (strcmp(finding, "unverified") == 0)
+        buf_puts(&d->advice, "If a check tests the server, omit its host, as in tcp://:PORT.\n");
+    report_problem(d, name, "has an instance that may not be reachable", finding);
 }
 
 /* `states` maps each state that an instance of a service has to their number. */
@@ -39,10 +61,11 @@ static bool is_all_drained(const struct reply *states)
     return n_drained > 0 && n_drained == states->n / 2;
 }
 
-/* Warns of the first few services in which nothing works, and of any failure in the one that the user has named. */
+/* Warns of the first few services in which nothing works or an address may refuse, and of any failure in the one that
+ * the user has named. */
 static void check_health(struct doctor *d, const struct reply *services, const char *requested)
 {
-    unsigned n_warnings = 0;
+    unsigned n_warnings = 0, n_address_warnings = 0;
     for (size_t i = 0; i < services->n; i++) {
         const struct reply *states = reply_field_list(&services->items[i], "states");
         const char *name = reply_field_text(&services->items[i], "name", "");
@@ -55,13 +78,17 @@ static void check_health(struct doctor *d, const struct reply *services, const c
         if (is_all_drained(states))
             doctor_report(d, DOCTOR_WARNING, "all instances of %s are drained; see rollcall explain %s", name, name);
 
-        if (reply_field(states, "critical") == NULL)
+        const char *finding = find_address_problem(&services->items[i]);
+        if (finding != NULL && (is_requested || n_address_warnings++ < FAILING_SERVICES_MAX))
+            report_address_problem(d, name, finding);
+
+        if (reply_field_number(states, "critical", 0) <= reply_field_number(&services->items[i], "closed", 0))
             continue;
         if (reply_field(states, "passing") != NULL || reply_field(states, "warning") != NULL) {
             if (is_requested)
-                report_failure(d, name, "has a critical instance");
+                report_problem(d, name, "has a critical instance", NULL);
         } else if (is_requested || n_warnings++ < FAILING_SERVICES_MAX) {
-            report_failure(d, name, is_served ? "serves only critical instances" : "has no healthy instance");
+            report_problem(d, name, is_served ? "serves only critical instances" : "has no healthy instance", NULL);
         }
     }
 }

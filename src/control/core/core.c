@@ -19,6 +19,7 @@
 
 #include "base/must.h"
 #include "base/xalloc.h"
+#include "control/health/witness.h"
 #include "model/registry/backlog.h"
 #include "model/registry/override/override.h"
 
@@ -36,6 +37,7 @@ struct core {
     struct core_callbacks callbacks;
     struct core_confirmer confirmer; /* All zero in standalone mode. */
     struct suspicions *suspicions;
+    struct witnesses *witnesses;
     struct {
         core_reply_fn *fn;
         void *arg;
@@ -56,6 +58,7 @@ struct core *core_new(const struct core_deps *deps, const struct core_callbacks 
     struct core *c = xcalloc(1, sizeof(*c));
     effects_init(&c->queue);
     c->suspicions = suspicions_new(deps->seed, deps->store_vtable->is_shared);
+    c->witnesses = witnesses_new(deps->registry, deps->seed);
     c->deps = *deps;
     c->callbacks = *callbacks;
     registry_set_names(deps->registry, publish_has_chosen, deps->publisher);
@@ -71,6 +74,7 @@ void core_free(struct core *c)
             spec_unref(c->queue.items[i].u.reply.spec); /* The reply was never delivered. */
     effects_fini(&c->queue);
     suspicions_free(c->suspicions);
+    witnesses_free(c->witnesses);
     free(c);
 }
 
@@ -128,6 +132,7 @@ static void update_monitoring(struct core *c, const struct effect *x, const stru
     if (c->deps.host_instances != NULL)
         host_instances_change(c->deps.host_instances, &x->u.change);
     suspicions_change(c->suspicions, &x->u.change);
+    witnesses_note(c->witnesses, x->u.change.instance); /* A report may have waited for a write. */
     health_effect(c->deps.health, x, t->now_ms);
 }
 
@@ -324,6 +329,8 @@ void core_event(struct core *c, const struct event *ev, const struct loop_time *
 {
     c->has_work = true;
     step_registry(c, ev, t);
+    if (ev->type == EVENT_REPORT && ev->u.report.status == CHECK_WARNING)
+        witnesses_note(c->witnesses, registry_find(c->deps.registry, ev->service, ev->id));
 }
 
 void core_renewals(struct core *c, struct event *renewals, size_t n, const struct loop_time *t)
@@ -390,12 +397,21 @@ static void submit_result(struct core *c, uint64_t probe, const struct probe_res
     core_event(c, &ev, t);
 }
 
+static void submit_witness(struct core *c, uint64_t probe, const struct probe_result *result, const struct loop_time *t)
+{
+    struct event ev;
+    if (witnesses_probe_done(c->witnesses, probe, result, &ev))
+        step_registry(c, &ev, t);
+}
+
 void core_probe_done(struct core *c, uint64_t probe, const struct probe_result *result, const struct loop_time *t)
 {
     if ((probe & CORE_PEER_PROBE) != 0)
         c->confirmer.peer_probe_done(c->confirmer.arg, probe, result);
     else if ((probe & SUSPICION_PROBE_BIT) != 0)
         suspicions_probe_done(c->suspicions, probe & ~SUSPICION_PROBE_BIT, result);
+    else if ((probe & WITNESS_PROBE_BIT) != 0)
+        submit_witness(c, probe, result, t);
     else
         submit_result(c, probe, result, t);
     c->has_work = true;
@@ -464,6 +480,9 @@ static void start_probes(struct core *c, const struct loop_time *t)
             health_postpone(c->deps.health, jobs[i].probe, t->now_ms);
         else
             core_start_probe(c, &jobs[i]);
+
+    for (size_t i = 0; i < PROBE_BATCH && witnesses_next_job(c->witnesses, t->now_ms, &jobs[0]); i++)
+        core_start_probe(c, &jobs[0]);
 }
 
 static void run_suspicion_task(struct core *c, struct suspicion_task *task, const struct loop_time *t)
@@ -549,5 +568,6 @@ uint64_t core_next_ms(const struct core *c)
         return 0;
     uint64_t next = clock_earlier(registry_next_ms(c->deps.registry), publish_next_ms(c->deps.publisher));
     next = clock_earlier(next, suspicions_next_ms(c->suspicions));
+    next = clock_earlier(next, witnesses_next_ms(c->witnesses));
     return clock_earlier(next, health_next_ms(c->deps.health));
 }

@@ -14,7 +14,9 @@ libhealth_a_SOURCES = \
 	src/control/health/scheduler.c \
 	src/control/health/scheduler.h \
 	src/control/health/suspicion.c \
-	src/control/health/suspicion.h
+	src/control/health/suspicion.h \
+	src/control/health/witness.c \
+	src/control/health/witness.h
 
 noinst_LIBRARIES += libhealth_io.a
 libhealth_io_a_SOURCES = \

@@ -46,11 +46,12 @@ struct probe_job {
     uint64_t endpoint; /* hash of the target's host and port, for health_connection_closed; 0 holds no connection */
     /* If not 0, the probe times out unless its TCP connection is established within this time. */
     uint32_t connect_timeout_ms;
-    uint16_t check;       /* index among the instance's checks */
-    uint64_t late_ms;     /* delay between the probe's due time and its start */
-    bool must_reconnect;  /* The probe must replace an idle connection instead of using it. */
-    bool has_large_token; /* Its token has more checks than the average token. */
-    bool fills_share;     /* Further probes of this service and token must wait. */
+    uint16_t check;        /* index among the instance's checks */
+    uint64_t late_ms;      /* delay between the probe's due time and its start */
+    bool must_reconnect;   /* The probe must replace an idle connection instead of using it. */
+    bool has_large_token;  /* Its token has more checks than the average token. */
+    bool fills_share;      /* Further probes of this service and token must wait. */
+    bool is_of_other_host; /* The server sets this for a check of loopback, if the instance is elsewhere. */
     /* Only the agent sets the remaining members. */
     bool is_local;                 /* The instance is on this host, whatever its address. */
     const struct program *program; /* Runs instead of a [script NAME] section; used only during prober_start. */

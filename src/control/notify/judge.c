@@ -71,7 +71,8 @@ static void track_allowance(struct allowances *all, const struct registry_change
     const struct instance *i = x->instance;
     enum instance_state old = x->old_state;
     struct allowance *a = allowance_of_instance(all, i);
-    bool awaits_success = is_unhealthy(i->verdict.state) && !i->has_passed;
+    bool may_be_starting = !i->has_passed || i->verdict.finding == FINDING_CLOSED;
+    bool awaits_success = is_unhealthy(i->verdict.state) && may_be_starting;
     if (!awaits_success || spec_is_container(i->spec)) {
         allowance_end(all, a);
         return;
@@ -358,7 +359,7 @@ static struct service_facts gather_facts(const struct alert_table *table, const 
     const struct alert_group *group = alerts_find_group(table, o->name);
     struct service_facts f = {
         .n_healthy = s->n_healthy,
-        .has_failure = s->n_failed > 0, /* The table may have no room for their alerts. */
+        .has_failure = s->n_failed > s->n_closed, /* The table may have no room for their alerts. */
         .has_candidate = s->n_registered > s->by_state[STATE_DRAINING] + s->by_state[STATE_MAINTENANCE],
         .was_down = was_down,
         .has_abandoned_start = o->has_abandoned_start,
@@ -391,7 +392,9 @@ static enum alert_kind reach_verdict(struct alert_tracker *tracker, const struct
         facts.has_failure |= alert->has_removed_instance;
     }
 
-    bool serves_only_critical = facts.n_healthy == 0 && o->service->n_chosen > 0;
+    bool awaits_port = o->service->n_closed > 0 && !facts.has_failure; /* A program may still be starting. */
+    facts.has_abandoned_start |= awaits_port;
+    bool serves_only_critical = facts.n_healthy == 0 && o->service->n_chosen > 0 && !awaits_port;
     if (awaits_outage(tracker, o, "", serves_only_critical && !was_down))
         return ALERT_SERVICE_UP;
 

@@ -177,6 +177,7 @@ static int add_instance(struct service_reader *r, const struct json_pos *p, cons
 {
     r->file->items = array_reserve(r->file->items, sizeof(*r->file->items), r->file->n, &r->cap, 16);
     struct service_file_item *item = &r->file->items[r->file->n];
+    item->has_default_address = def->address.text == NULL;
     int rc = build_spec(r, p, def, &item->spec);
     if (rc != 0)
         return rc;

@@ -67,6 +67,7 @@ struct service_file_item {
     char service[SERVICE_NAME_MAX + 1]; /* as spelled in the file, not normalised */
     struct instance_spec *spec;         /* counted reference, released by service_file_fini */
     unsigned line;                      /* line on which the definition begins */
+    bool has_default_address;           /* The definition states none. */
     bool is_draining;                   /* always false unless the options allow leases */
 };
 

@@ -192,6 +192,9 @@ static inline uint16_t instance_n_checks(const struct instance *i) /* Counts the
     return i->checks != NULL ? i->checks->n : 0;
 }
 
+/* Returns the state of the port check if this node owns the instance and has to try its port, or else NULL. */
+struct check_state *instance_doubted_port(const struct instance *i);
+
 /* Returns whether the instance has missed its RENEW_TIMEOUT. Only the node that owns the instance knows that. */
 static inline bool instance_is_overdue(const struct instance *i)
 {
@@ -279,6 +282,7 @@ struct service {
     uint32_t by_state[STATE_LOST + 1];          /* Number of registered instances in each state. */
     uint32_t n_failed;                          /* Number of instances with is_failed set. */
     uint32_t n_silent;                          /* Passing or warning instances whose clients are silent. */
+    uint32_t n_closed, n_unverified;            /* Instances with these findings. */
     struct name_tally tally;                    /* Of the service's own name. */
     uint32_t n_at_up_priority; /* Instances that are up at tally.up_priority; 0 if that is out of date. */
     uint32_t n_displacing;     /* Doubtful ones with a lower priority value than that. */

@@ -76,6 +76,7 @@ enum event_type {
     EVENT_SILENCE,      /* Likewise. */
     EVENT_PROBE_RESULT, /* A health probe has finished. */
     EVENT_SUSPICION,    /* The instance's host seems to be dead, or no longer does. Only its owner applies it. */
+    EVENT_WITNESS,      /* This node has tried a port that refuses its own host. */
     EVENT_SYNC,         /* Requests a reply once this node has applied all earlier commits of the cluster. */
     EVENT_STORE,        /* An update from the store. Updates must be submitted in order. */
     EVENT_TIME,         /* Processes the timers that are due. */
@@ -122,6 +123,7 @@ struct event {
             bool is_cut_off;      /* No peer has confirmed the failure, and this node has recently lacked etcd too. */
         } probe;
         bool is_suspected;
+        enum witness witness;
         struct override_request override;
         struct {
             const char *text; /* A valid value; see model/registry/setting/shared_config.h. */

@@ -75,7 +75,7 @@ static inline bool instance_is_served(const struct instance *i)
 /* Returns whether the service's name would choose the instance if it had this finding. */
 static inline bool instance_would_be_chosen(const struct instance *i, enum finding finding)
 {
-    return name_would_have(i->service->tally, instance_finding(i), finding, instance_priority(i));
+    return name_would_have(i->service->tally, i->spec, instance_finding(i), finding, instance_priority(i));
 }
 
 /* Returns whether one of the instance's names chooses it. See registry_set_names. */

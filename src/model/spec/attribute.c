@@ -174,20 +174,60 @@ bool spec_is_unready(const struct instance_spec *d)
     return d->n_checks == 1 && strcmp(d->more->checks[0].text, CHECK_UNREADY) == 0;
 }
 
-bool spec_has_check_of_port(const struct instance_spec *d)
+int spec_find_port_check(const struct instance_spec *d)
 {
-    return d->n_checks > 0 && check_is_of_port(d->more->checks[0].text);
+    for (int k = 0; k < d->n_checks; k++)
+        if (d->more->checks[k].is_delegated && check_is_of_port(d->more->checks[k].text))
+            return k;
+    return -1;
 }
 
-static void set_only_check(struct spec_input *in, const void *check)
+bool spec_has_check_of_port(const struct instance_spec *d)
 {
-    in->checks = check;
-    in->n_checks = in->checks[0] != NULL;
+    return spec_find_port_check(d) >= 0;
+}
+
+size_t spec_n_own_checks(const struct instance_spec *d)
+{
+    return (size_t)d->n_checks - spec_has_check_of_port(d) - spec_has_port_probe(d);
+}
+
+bool spec_covers_port(const struct instance_spec *d)
+{
+    char address[ADDRESS_TEXT_MAX];
+    for (size_t k = 0; k < d->n_checks; k++)
+        if (check_covers_port(&d->more->checks[k], spec_address(d, address), d->port))
+            return true;
+    return false;
+}
+
+struct port_check_edit {
+    const char **checks; /* has room for one more than SPEC_CHECKS_MAX */
+    const char *port_check;
+};
+
+static void set_port_check(struct spec_input *in, const void *arg)
+{
+    const struct port_check_edit *edit = arg;
+    size_t n = 0;
+    for (size_t k = 0; k < in->n_checks; k++)
+        if (!check_is_of_port(in->checks[k]))
+            edit->checks[n++] = in->checks[k];
+    if (edit->port_check != NULL)
+        edit->checks[n++] = edit->port_check;
+    in->checks = edit->checks;
+    in->n_checks = n;
 }
 
 struct instance_spec *spec_with_port_check(const struct instance_spec *d, const char *check)
 {
-    return spec_amend(d, set_only_check, &check);
+    const char *checks[SPEC_CHECKS_MAX + 1];
+    struct port_check_edit edit = {.checks = checks, .port_check = check};
+    struct instance_spec *out;
+    if (spec_edit(d, set_port_check, &edit, &out, NULL) == 0)
+        return out;
+    edit.port_check = NULL; /* The other checks leave no room. */
+    return spec_amend(d, set_port_check, &edit);
 }
 
 bool spec_is_container(const struct instance_spec *d)
@@ -342,6 +382,15 @@ char *check_default_id(const char *service_id, size_t k, size_t n, char out[CHEC
     return out;
 }
 
+char *spec_default_check_id(const struct instance_spec *d, const char *service_id, size_t k, char out[CHECK_ID_SIZE])
+{
+    size_t n_own = spec_n_own_checks(d);
+    if (n_own == 0 || k < n_own)
+        return check_default_id(service_id, k, n_own > 0 ? n_own : d->n_checks, out);
+    /* An added check must neither rename the instance's own, nor pass its state on to a later one. */
+    return check_default_id(service_id, SPEC_CHECKS_MAX + k - n_own, SIZE_MAX, out);
+}
+
 const char *spec_check_id(const struct instance_spec *d, size_t k, char buffer[CHECK_ID_SIZE])
 {
     const char *id = spec_check_meta(d, META_CHECK, k);
@@ -350,7 +399,7 @@ const char *spec_check_id(const struct instance_spec *d, size_t k, char buffer[C
     const char *service_id = spec_meta(d, META_ID);
     if (service_id == NULL)
         return NULL;
-    return check_default_id(service_id, k, d->n_checks, buffer);
+    return spec_default_check_id(d, service_id, k, buffer);
 }
 
 /* ── comparison ── */

@@ -160,8 +160,12 @@ uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
 /* The only check of an instance whose program has yet to open its port. It never gets a result. */
 #define CHECK_UNREADY "agent:unready"
 bool spec_is_unready(const struct instance_spec *d);
+int spec_find_port_check(const struct instance_spec *d); /* Returns the index of CHECK_OF_PORT, or -1. */
 bool spec_has_check_of_port(const struct instance_spec *d);
-/* Returns a new spec whose only check is this form of CHECK_OF_PORT, or that has none if `check` is NULL. */
+/* Counts the checks other than CHECK_OF_PORT and the probe of a silent instance, which follow them. */
+size_t spec_n_own_checks(const struct instance_spec *d);
+bool spec_covers_port(const struct instance_spec *d); /* One of its checks does; see check_covers_port. */
+/* Returns a new spec whose last check is this form of CHECK_OF_PORT. It has none if `check` is NULL or lacks room. */
 struct instance_spec *spec_with_port_check(const struct instance_spec *d, const char *check);
 
 /* See INTERNAL_ATTRIBUTES. */

@@ -13,6 +13,7 @@
 #include "base/minmax.h"
 #include "base/must.h"
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "base/text/quote.h"
 #include "base/xalloc.h"
@@ -695,6 +696,16 @@ int check_spec_parse(const char *text, char *storage, struct check_spec *out, st
 
     set_derived_defaults(out);
     return verify_options(out, e);
+}
+
+bool check_covers_port(const struct check_spec *s, const char *address, uint16_t port)
+{
+    if (s->type == CHECK_UDP)
+        return true;
+    if (s->type == CHECK_SCRIPT || s->type == CHECK_TTL || s->has_tag)
+        return false;
+    bool is_at_address = s->host[0] == '\0' || cstr_list_contains(address, s->host);
+    return is_at_address && (s->port == 0 || s->port == port);
 }
 
 bool check_is_of_port(const char *text)

@@ -35,7 +35,7 @@
 #define CHECK_DEFAULT_TIMEOUT_MS   10000
 #define CHECK_SHORT_TIMEOUT_MS     2000 /* For a probe of an adaptive check whose failure can only move traffic. */
 
-/* The check that is added to an instance that has none (control/health/io/port_check.h). It yields to the service's
+/* The check of the address and port that DNS gives (control/health/io/port_check.h). It yields to the service's
  * default check. The second form is served without waiting for a report. */
 #define CHECK_OF_PORT      "agent:port"
 #define CHECK_OF_OPEN_PORT CHECK_OF_PORT " initial=passing"
@@ -129,6 +129,10 @@ char *check_printable_url(const char *url, char out[CHECK_LABEL_MAX]);
 char *check_redact(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX]);
 /* Renders the start of the redacted spec for logs, alerts and errors. */
 char *check_label(const struct check_spec *s, char out[CHECK_LABEL_MAX]);
+
+/* Returns whether an instance at this address and port needs no port check beside `s`: that is a health check that
+ * connects to the same place, or it shows that the instance uses UDP. */
+bool check_covers_port(const struct check_spec *s, const char *address, uint16_t port);
 
 /* Returns whether checks of a type accept an option. `key` must be the name of an option. */
 bool check_type_has_option(enum check_type type, const char *key);

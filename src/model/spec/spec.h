@@ -204,6 +204,8 @@ bool port_name_is_valid(const char *name); /* RFC 6335 section 5.1 */
 const struct named_port *spec_any_port(const struct instance_spec *d, const char *folded);
 /* Formats Consul's default CheckID for the check at index `k` of `n`. Returns `out`. */
 char *check_default_id(const char *service_id, size_t k, size_t n, char out[CHECK_ID_SIZE]);
+/* The same for a check of `d`, or for its service's default check. */
+char *spec_default_check_id(const struct instance_spec *d, const char *service_id, size_t k, char out[CHECK_ID_SIZE]);
 /* Returns the Consul CheckID of the check at index `k`: the stored one, or the default for the instance's ServiceID. It
  * points into `d` or `buffer`. Returns NULL if the instance has neither. */
 const char *spec_check_id(const struct instance_spec *d, size_t k, char buffer[CHECK_ID_SIZE]);

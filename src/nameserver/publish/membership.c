@@ -144,8 +144,8 @@ bool publish_has_chosen(const void *publisher, const struct instance *i)
         if (listed_label(i->spec, name, label))
             list = listed_members(publisher, i, name, label);
         member_slot slot = member_find(list, member_key(i->publish));
-        if (slot != 0 &&
-            name_would_have(member_list_tally(list), slot_finding(slot), instance_finding(i), instance_priority(i)))
+        if (slot != 0 && name_would_have(member_list_tally(list), slot_member(slot)->spec, slot_finding(slot),
+                                         instance_finding(i), instance_priority(i)))
             return true;
     }
     if (i->verdict.finding != FINDING_SILENT)

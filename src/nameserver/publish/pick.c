@@ -98,7 +98,7 @@ static struct name_choice choose(const struct candidates *c)
     for (const struct instance *i = next(c, &at); i != NULL; i = next(c, &at)) {
         if (!matches_request(c, i))
             continue;
-        name_count(&tally, instance_finding(i), 1);
+        name_count(&tally, i->spec, instance_finding(i), 1);
         if (instance_grade(i) == GRADE_UP)
             tally.up_priority = MIN(tally.up_priority, instance_priority(i));
     }

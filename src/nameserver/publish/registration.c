@@ -198,17 +198,18 @@ static bool rank_host(const struct publisher *p, const struct instance_spec *d, 
 
 /* Returns the form of CHECK_OF_PORT to register for `d`, or NULL if that check does not apply. An instance keeps the
  * form that it has, and with it the check's state. */
-static const char *const *choose_port_check(const struct publisher *p, const char *service,
-                                            const struct instance_spec *d, const char *const *requested)
+static const char *choose_port_check(const struct publisher *p, const char *service, const struct instance_spec *d,
+                                     const char *requested)
 {
     const struct service *s = registry_service(p->registry, service);
-    if (s != NULL && s->policy.check != NULL)
+    bool uses_default_check = d->n_checks == 0 && s != NULL && s->policy.check != NULL;
+    if (uses_default_check || d->n_checks >= spec_default_limits.checks)
         return NULL;
     const struct instance *old = registry_find(p->registry, service, d->id);
     if (old != NULL && registry_file(p->registry, old) != NULL) /* A client may only repeat its definition. */
         return NULL;
     if (old != NULL && spec_has_check_of_port(old->spec))
-        return &old->spec->more->checks[0].text;
+        return old->spec->more->checks[spec_find_port_check(old->spec)].text;
     return requested;
 }
 
@@ -218,9 +219,9 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
     bool needs_node = p->nodes != NULL && in->node == NULL;
     if (in->node != NULL && in->node[0] == '\0')
         in->node = NULL;
-    bool requests_port_check = in->n_checks == 1 && check_is_of_port(in->checks[0]);
-    if (requests_port_check) /* The defaults are those of an instance without checks. */
-        in->n_checks = 0;
+    const char *port_check = NULL;
+    if (in->n_checks > 0 && check_is_of_port(in->checks[in->n_checks - 1]))
+        port_check = in->checks[--in->n_checks]; /* The defaults are those of an instance without it. */
     int rc = spec_new(in, &spec_default_limits, out, e);
     if (rc != 0)
         return rc;
@@ -231,11 +232,6 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
         has_changed = infer_node(p, service, *out, in);
     else if (p->nodes != NULL && in->node != NULL)
         has_changed = infer_own_address(p, service, *out, in);
-    if (requests_port_check) {
-        in->checks = choose_port_check(p, service, *out, in->checks);
-        in->n_checks = in->checks != NULL ? 1 : 0;
-        has_changed = true;
-    }
     const char *region = default_region(p, service, *out);
     if (region != NULL) {
         in->region = region;
@@ -244,10 +240,16 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
 
     char rank[RANK_SIZE];
     has_changed |= rank_host(p, *out, in, rank);
-    if (!has_changed)
-        return 0;
-    spec_unref(*out);
-    rc = spec_new(in, &spec_default_limits, out, e);
+    if (has_changed) {
+        spec_unref(*out);
+        rc = spec_new(in, &spec_default_limits, out, e);
+    }
     in->host_rank = NULL;
-    return rc;
+    if (rc != 0 || port_check == NULL)
+        return rc;
+
+    struct instance_spec *plain = *out;
+    *out = spec_with_port_check(plain, choose_port_check(p, service, plain, port_check));
+    spec_unref(plain);
+    return 0;
 }

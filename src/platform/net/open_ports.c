@@ -101,3 +101,12 @@ bool open_ports_include(const struct open_ports *l, const struct ip_endpoint *at
             return true;
     return false;
 }
+
+const struct ip_endpoint *open_ports_find(const struct open_ports *l, uint16_t port)
+{
+    const struct ip_endpoint *items = (const void *)l->items.data;
+    for (size_t i = 0; i < l->items.len / sizeof(*items); i++)
+        if (items[i].port == port)
+            return &items[i];
+    return NULL;
+}

@@ -17,5 +17,7 @@ void open_ports_read(struct open_ports *out, int protocol);
 void open_ports_fini(struct open_ports *l); /* also for a zeroed list */
 /* Returns whether a socket is bound to `at`, or to its port and a wildcard address that includes it. */
 bool open_ports_include(const struct open_ports *l, const struct ip_endpoint *at);
+/* Returns a socket that has this port at any address, or NULL. */
+const struct ip_endpoint *open_ports_find(const struct open_ports *l, uint16_t port);
 
 #endif

@@ -78,7 +78,7 @@ static void on_facts(void *arg, const struct agent_facts *facts)
 {
     struct host *h = arg;
     directory_set_facts(h->directory, facts);
-    inventory_set_address(h->inventory, facts->own.text);
+    inventory_set_address(h->inventory, facts->own.text, "");
     h->has_facts = h->has_new_facts = true;
 }
 

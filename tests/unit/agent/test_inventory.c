@@ -41,7 +41,7 @@ static int setup(void **state)
     n_status_changes = 0;
     f.inventory = inventory_new(&options, f.now_ms);
     f.source = inventory_add_source(f.inventory);
-    inventory_set_address(f.inventory, "10.0.0.1");
+    inventory_set_address(f.inventory, "10.0.0.1", "");
     *state = &f;
     return 0;
 }
@@ -275,7 +275,7 @@ static void ids_follow_the_address_of_the_host(void **state)
     char address[ADDRESS_TEXT_MAX];
     assert_int_equal(put(f->source, "k", SOURCE_HOST_ADDRESS, NULL, plain), 0);
     assert_string_equal(only_item(f)->spec->id, "a-yk8rdsax");
-    inventory_set_address(f->inventory, "10.0.0.9");
+    inventory_set_address(f->inventory, "10.0.0.9", "");
     assert_string_not_equal(only_item(f)->spec->id, "a-yk8rdsax");
     assert_string_equal(spec_address(only_item(f)->spec, address), "10.0.0.9");
 }
@@ -289,7 +289,7 @@ static void errors_are_reported_before_and_after_the_address_is_known(void **sta
     assert_int_equal(put(s, "k", SOURCE_HOST_ADDRESS, "tcp://:80", plain), 0);
     assert_int_equal(inventory_next_ms(v), UINT64_MAX);
     expect_function_call(note_rejection);
-    inventory_set_address(v, "not an address");
+    inventory_set_address(v, "not an address", "");
     inventory_free(v);
 }
 

@@ -338,8 +338,7 @@ static enum id_rank rank_by_server(const struct id_search *s, const struct insta
     if (attribute_count(i->spec, ATTRIBUTE_NODE) > 0)
         return is_own ? RANK_OWN_OTHER_NODE : RANK_NONE;
     /* A plain native instance never records its node. It belongs to the agent of its owner. */
-    bool has_own_checks = i->spec->n_checks > 0 && !spec_has_check_of_port(i->spec);
-    bool is_plain = !has_own_checks && spec_meta(i->spec, META_ID) == NULL;
+    bool is_plain = spec_n_own_checks(i->spec) == 0 && spec_meta(i->spec, META_ID) == NULL;
     return is_plain ? RANK_NONE : RANK_NO_NODE;
 }
 
@@ -614,7 +613,7 @@ char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_M
     char service_id[HTTP_ID_MAX];
     const char *id = spec_check_meta(i->spec, META_CHECK, check);
     if (id == NULL)
-        return check_default_id(http_service_id(i, service_id), check, instance_n_check_specs(i), out);
+        return spec_default_check_id(i->spec, http_service_id(i, service_id), check, out);
     snprintf(out, HTTP_ID_MAX, "%s", id);
     return out;
 }

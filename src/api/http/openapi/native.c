@@ -19,6 +19,8 @@ static const struct api_member service[] = {
     {"name", "string", NULL},
     COUNTS,
     {"unresolved", "optional integer", "The number of healthy instances whose host name has no address."},
+    {"closed", "optional integer", "The number of instances whose port refuses connections."},
+    {"unverified", "optional integer", "The number of served instances whose address may be unreachable."},
     {"hidden", "optional boolean", "True if a dot in its name or the zone file keeps the service out of DNS."},
     {"withheld", "optional boolean", "The service has crashed this server, so its names get SERVFAIL here."},
     {"revision", "integer", REVISION},
@@ -127,6 +129,7 @@ const struct api_type api_native_types[] = {
         {"status", "one of none passing warning critical", NULL},
         {"since_ms", "integer", "The time in this status."},
         {"output", "string", NULL},
+        {"witness", "optional one of pending accepted refused unreached", "What the server has seen of the address."},
         {"failure", "optional one of error refused timeout", "The kind of the latest result, if it is a failure."})},
     {"Region", "The instances of a service in a region, and the routing of the region's clients.",
      .members = API_MEMBERS(
@@ -180,6 +183,8 @@ const struct api_type api_native_types[] = {
     {"ExplainedInstance", .members = API_MEMBERS(
         {"id state text", "string", NULL},
         {"reason", "optional string", "Why the name does or does not have a registered instance."},
+        {"finding", "optional string", "The reason for its grade, if that says more than the state."},
+        {"owner", "optional string", "Another node, whose explanation has the details of that finding."},
         {"served", "boolean", NULL},
         {"since_us", "integer", TIME},
         {"source", "null or string", NULL})},

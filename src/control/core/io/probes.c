@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/log.h"
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "platform/etcd/options.h"
 #include "control/health/guard.h"
@@ -235,6 +236,18 @@ static bool is_misdirected(const struct probes *p, const struct probe_job *job)
     return is_host_local(p->deps.hostnet, &ip);
 }
 
+/* Returns whether the job names loopback for an instance of another host. A configured address is this host's, even if
+ * it is translated (NAT). */
+static bool is_of_other_host(const struct probes *p, const struct probe_job *job)
+{
+    char address[ADDRESS_TEXT_MAX];
+    if (!host_is_loopback(job->check_spec->host))
+        return false;
+    const struct hostnet_ip ip = hostnet_ip_parse(spec_target(job->spec, job->resolved, address));
+    bool is_configured = cstr_list_contains(cstr_or_empty(p->config->registry.services_address), address);
+    return ip.len != 0 && !is_configured && !is_host_local(p->deps.hostnet, &ip);
+}
+
 void probes_run(struct probes *p, const struct probe_job *job)
 {
     static const struct probe_result misdirected = {
@@ -246,7 +259,9 @@ void probes_run(struct probes *p, const struct probe_job *job)
     }
     warn_if_overloaded(p, job);
     refresh_guard(p);
-    if (prober_start(p->prober, job, &e) != 0)
+    struct probe_job located = *job;
+    located.is_of_other_host = is_of_other_host(p, job);
+    if (prober_start(p->prober, &located, &e) != 0)
         on_done(p, job->probe, &(struct probe_result){.status = CHECK_NONE, .summary = e.text});
 }
 

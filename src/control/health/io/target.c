@@ -71,6 +71,7 @@ void target_init(struct probe_target *t, const struct probe_job *job, const stru
     CSTR_COPY(t->host, host);
     spec_target(job->spec, job->resolved, t->instance);
     t->replaces_loopback = check->is_consul && !job->is_local && !is_own(t, t->instance);
+    t->misses_instance = job->is_of_other_host && !t->replaces_loopback;
 
     if (is_configured(t, job))
         t->reach = REACH_SERVERS;
@@ -131,8 +132,13 @@ bool target_needs_lookup(const struct probe_target *t, const char *host)
 
 void target_annotate(const struct probe_target *t, struct probe_result *result, char buffer[CHECK_OUTPUT_MAX])
 {
-    if (!t->replaces_loopback || !host_is_loopback(t->host))
+    result->has_missed = t->misses_instance;
+    if (t->misses_instance)
+        snprintf(buffer, CHECK_OUTPUT_MAX, "tests the server, not %.64s: %.360s", t->instance, result->summary);
+    else if (t->replaces_loopback && host_is_loopback(t->host))
+        snprintf(buffer, CHECK_OUTPUT_MAX, "%.360s (probed %.64s instead of %.64s)", result->summary, t->instance,
+                 t->host);
+    else
         return;
-    snprintf(buffer, CHECK_OUTPUT_MAX, "%.360s (probed %.64s instead of %.64s)", result->summary, t->instance, t->host);
     result->summary = buffer;
 }

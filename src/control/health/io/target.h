@@ -18,6 +18,7 @@ struct probe_target {
     bool has_large_token;   /* see struct probe_job */
     bool is_instance;       /* The check names no host, or the instance's own host name. */
     bool replaces_loopback; /* The check has mode=consul, and the instance is on another host. */
+    bool misses_instance;   /* Without that mode, such a check tests this host instead. */
 };
 
 /* Derives the host and port of a probe from its check and instance, and which addresses it may connect to. */
@@ -37,7 +38,8 @@ void target_redirected(struct probe_target *t, const char *address);
 const char *target_address(const struct probe_target *t, const char *host);
 /* Returns whether connecting to `host` needs a name lookup. */
 bool target_needs_lookup(const struct probe_target *t, const char *host);
-/* If the check's host was replaced, adds a note to the result's summary, which then points to `buffer`. */
+/* If the check's host was replaced, or is not the instance's, adds a note to the result's summary, which then
+ * points to `buffer`. */
 void target_annotate(const struct probe_target *t, struct probe_result *result, char buffer[CHECK_OUTPUT_MAX]);
 
 #endif

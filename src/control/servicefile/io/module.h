@@ -23,6 +23,7 @@ struct servicefile_module_deps {
     struct registry *registry;
     const char *host_name;       /* this server's name, for the IDs of instances without an address */
     const char *default_address; /* for instances without one; changes with MODULE_DEFAULT_ADDRESS_CHANGED */
+    const char *local_address;   /* likewise, that of local clients; on loopback if the server listens only there */
     const struct hostnet *network;
     bool has_state_dir;
 };

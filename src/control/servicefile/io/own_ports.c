@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "control/health/io/port_check.h"
 #include "platform/sys/thread.h"
 
 struct watched_instance {
@@ -12,8 +11,10 @@ struct watched_instance {
     char *file;
     const char *check; /* the form of CHECK_OF_PORT that the registry has, or NULL */
     struct port_check port;
-    bool is_probed;        /* in the latest round, */
-    enum port_event event; /* and with this outcome */
+    bool has_port_check;
+    bool may_move, is_on_loopback, has_moved; /* See port_scan_needs_loopback. */
+    bool is_probed;                           /* in the latest round, */
+    enum port_event event;                    /* and with this outcome */
 };
 
 /* ── definitions ── */
@@ -46,18 +47,50 @@ static bool is_on_this_host(const struct own_ports *o, const struct instance_spe
     return has_v4 || has_v6 || host_is_loopback(spec_target(d, NULL, address));
 }
 
-static bool has_default_check(const struct own_ports *o, const char *service)
+static bool has_default_check(const struct own_ports *o, const struct service_file_item *item)
 {
-    const struct service *s = registry_service(o->deps->registry, service);
-    return s != NULL && s->policy.check != NULL;
+    const struct service *s = registry_service(o->deps->registry, item->service);
+    return item->spec->n_checks == 0 && s != NULL && s->policy.check != NULL;
 }
 
-static int add_with_check(const struct own_ports *o, struct service_file_item item, const char *file, const char *check,
+static bool needs_loopback(const struct watched_instance *w, struct port_scan *scan)
+{
+    char address[ADDRESS_TEXT_MAX];
+    return w->may_move &&
+           port_scan_moves_spec(scan, spec_address(w->item.spec, address), w->item.spec, w->is_on_loopback);
+}
+
+/* Returns a reference to the definition, at the address that DNS gives. */
+static struct instance_spec *located_spec(const struct watched_instance *w)
+{
+    struct instance_spec *moved;
+    if (w->is_on_loopback && spec_with_address(w->item.spec, LOOPBACK_ADDRESS, &moved) == 0)
+        return moved;
+    return spec_ref(w->item.spec);
+}
+
+/* Prepares the port check for the present address, and returns the form of it that the registry should have. */
+static const char *define_check(const struct own_ports *o, struct watched_instance *w, struct port_scan *scan)
+{
+    struct instance_spec *d = located_spec(w);
+    w->has_port_check = port_check_define(&w->port, d, spec_covers_port(d), o->state_path);
+    spec_unref(d);
+    if (!w->has_port_check || has_default_check(o, &w->item))
+        return NULL;
+    return w->port.due_ms != 0 ? w->check : port_check_expected_form(&w->port, scan);
+}
+
+static int add_with_check(const struct own_ports *o, struct watched_instance *w, const char *file, const char *check,
                           struct err *e)
 {
-    item.spec = check != NULL ? spec_with_port_check(item.spec, check) : spec_ref(item.spec);
+    struct service_file_item item = w->item;
+    struct instance_spec *located = located_spec(w);
+    item.spec = check != NULL ? spec_with_port_check(located, check) : spec_ref(located);
+    spec_unref(located);
     int rc = o->registry_sink.add(o->registry_sink.arg, &item, file, e);
     spec_unref(item.spec);
+    if (rc == 0)
+        w->check = check;
     return rc;
 }
 
@@ -66,22 +99,20 @@ int own_ports_add(void *self, const struct service_file_item *item, const char *
     struct own_ports *o = self;
     struct watched_instance *old = find(o, item->service, item->spec->id);
     struct watched_instance next = old != NULL ? *old : (struct watched_instance){.check = NULL};
-    bool is_watched = is_on_this_host(o, item->spec) && port_check_define(&next.port, item->spec, o->state_path);
-
-    /* A port that is remembered may be closed, so it is not served before its first probe. */
-    if (!is_watched || next.port.listener == LISTENER_NONE || has_default_check(o, item->service))
-        next.check = NULL;
-    else if (next.check == NULL)
-        next.check = CHECK_OF_PORT;
-    int rc = add_with_check(o, *item, file, next.check, e);
+    bool is_here = is_on_this_host(o, item->spec);
+    next.item = *item;
+    next.may_move = is_here && item->has_default_address && host_is_loopback(o->deps->local_address);
+    next.is_on_loopback = needs_loopback(&next, &o->scan);
+    int rc = add_with_check(o, &next, file, is_here ? define_check(o, &next, &o->scan) : NULL, e);
     if (rc != 0)
         return rc;
 
     forget(o, old);
-    if (!is_watched)
+    if (!is_here || (!next.has_port_check && !next.may_move))
         return 0;
     struct watched_instance *w = xmalloc(sizeof(*w));
-    *w = (struct watched_instance){.item = *item, .file = xstrdup(file), .check = next.check, .port = next.port};
+    *w = next;
+    w->file = xstrdup(file);
     spec_ref(w->item.spec);
     map_insert(&o->watched, &w->node, spec_key(item->service, item->spec->id));
     o->due_ms = 0;
@@ -108,7 +139,8 @@ static void *run_round(void *self)
     struct own_ports *o = self;
     struct port_scan scan = {.is_read = false};
     MAP_FOR_EACH (struct watched_instance, w, &o->watched, node) {
-        w->is_probed = w->port.due_ms <= o->round_ms;
+        w->has_moved = needs_loopback(w, &scan) != w->is_on_loopback;
+        w->is_probed = w->has_port_check && w->port.due_ms <= o->round_ms && !w->has_moved;
         if (w->is_probed)
             w->event = port_check_probe(&w->port, &scan, o->round_ms);
     }
@@ -119,22 +151,26 @@ static void *run_round(void *self)
     return NULL;
 }
 
+static void move(struct own_ports *o, struct watched_instance *w)
+{
+    struct err ignored;
+    w->is_on_loopback = !w->is_on_loopback;
+    if (add_with_check(o, w, w->file, define_check(o, w, &o->scan), &ignored) != 0)
+        w->is_on_loopback = !w->is_on_loopback;
+}
+
 /* The instance has the check only while that has a result, so that its listing shows whether anything checks it. */
 static void report(const struct own_ports *o, struct watched_instance *w)
 {
     struct err ignored;
-    bool is_displaced = has_default_check(o, w->item.service);
+    bool is_displaced = has_default_check(o, &w->item);
     if (!is_displaced)
         port_check_log(&w->port, w->event, w->item.service, w->item.spec->id);
 
-    bool is_wanted = check_has_results(&w->port.state) && !is_displaced;
-    if (is_wanted != (w->check != NULL)) {
-        const char *form = w->port.state.status == CHECK_PASSING ? CHECK_OF_OPEN_PORT : CHECK_OF_PORT;
-        const char *check = is_wanted ? form : NULL;
-        if (add_with_check(o, w->item, w->file, check, &ignored) == 0)
-            w->check = check;
-    }
-    if (!is_wanted)
+    const char *form = is_displaced ? NULL : port_check_form(&w->port);
+    if ((form != NULL) != (w->check != NULL))
+        (void)add_with_check(o, w, w->file, form, &ignored);
+    if (form == NULL)
         return;
 
     const struct event ev = {.type = EVENT_REPORT,
@@ -146,6 +182,8 @@ static void report(const struct own_ports *o, struct watched_instance *w)
 
 void own_ports_probe(struct own_ports *o)
 {
+    port_scan_fini(&o->scan);
+    o->scan = (struct port_scan){.is_read = false};
     if (own_ports_next_ms(o) > o->deps->time->mono_ms)
         return;
 
@@ -164,9 +202,12 @@ bool own_ports_collect(struct own_ports *o)
 
     o->due_ms = UINT64_MAX;
     MAP_FOR_EACH (struct watched_instance, w, &o->watched, node) {
-        o->due_ms = clock_earlier(o->due_ms, w->port.due_ms);
-        if (w->is_probed)
+        if (w->has_moved)
+            move(o, w);
+        else if (w->is_probed)
             report(o, w);
+        o->due_ms =
+            clock_earlier(o->due_ms, w->has_port_check ? w->port.due_ms : o->round_ms + CHECK_ADAPTIVE_INTERVAL_MS);
     }
     return true;
 }
@@ -183,4 +224,5 @@ void own_ports_fini(struct own_ports *o)
     MAP_FOR_EACH_SAFE (struct watched_instance, w, &o->watched, node)
         forget(o, w);
     map_fini(&o->watched);
+    port_scan_fini(&o->scan);
 }

@@ -1,6 +1,7 @@
-/* Checks that the instances that service files define on the server's own host still listen on their ports. It stands
- * between the files and the registry, where it adds the port check (control/health/io/port_check.h) to their
- * definitions, and reports the results as an agent would. A thread probes the ports, because that can block.
+/* Checks that the instances that service files define on the server's own host listen on their ports. It stands between
+ * the files and the registry, where it adds the port check (control/health/io/port_check.h) to their definitions, and
+ * reports the results as an agent would. If the server listens only on loopback, it also moves an instance without a
+ * stated address there while its program does too. A thread probes the ports, because that can block.
  *
  *     static_set_step ──► own_ports_add, own_ports_remove ──► own_ports.registry_sink
  *
@@ -11,6 +12,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "control/health/io/port_check.h"
 #include "control/servicefile/io/module.h"
 
 /* The caller sets the first three members, and zeroes the rest. Without deps->network, nothing is watched. */
@@ -20,6 +22,7 @@ struct own_ports {
     const char *state_path; /* See struct port_check. */
 
     struct map watched;
+    struct port_scan scan;     /* for the definitions that are added before the next round */
     uint64_t due_ms, round_ms; /* the start of the next round, and of the latest, on the monotonic clock */
     pthread_t thread;          /* While has_thread is set, it owns the entries of `watched`. */
     bool has_thread;

@@ -6,12 +6,18 @@
 
 #include "model/registry/cluster/host.h"
 
+/* A witness explains the finding better than another check with the same status. */
+static int severity(const struct check_state *c)
+{
+    return 2 * (int)c->status + (c->witness == WITNESS_UNREACHED);
+}
+
 /* Returns the index of the first health check with the worst status, or -1. */
 static int find_worst(const struct instance_checks *checks)
 {
     int worst = -1;
     for (int i = 0; checks != NULL && i < checks->n; i++) {
-        bool is_worse = worst < 0 || checks->states[i].status > checks->states[worst].status;
+        bool is_worse = worst < 0 || severity(&checks->states[i]) > severity(&checks->states[worst]);
         if (is_worse && !checks->specs[i].has_tag)
             worst = i;
     }

@@ -367,7 +367,7 @@ static int set_up(void **state)
     fake_log_reset();
     fake_log_listener = note_event;
     f.inventory = inventory_new(&(struct inventory_options){.host_name = "app1"}, T0_MS);
-    inventory_set_address(f.inventory, "192.0.2.1");
+    inventory_set_address(f.inventory, "192.0.2.1", "");
     f.instances = json_object();
     f.documents = quoted_json("{'/images/" IMAGE "/json':{}}");
     return 0;

@@ -998,6 +998,46 @@ static void saved_alert_about_the_server_ends_unless_it_is_reported_again(void *
     expect_after(0, "");
 }
 
+/* Registers an instance whose port refuses both its client and the server. */
+static void start_closed(const char *id)
+{
+    const struct check_report refusal = {.status = CHECK_WARNING, .check = CHECK_OF_PORT, .note = "only on loopback"};
+    start(id, CHECK_OF_OPEN_PORT);
+    dns_fixture_event(&f.dns, &(struct event){.type = EVENT_REPORT, .service = "web", .id = id, .u.report = refusal});
+    dns_fixture_event(&f.dns,
+                      &(struct event){.type = EVENT_WITNESS, .service = "web", .id = id, .u.witness = WITNESS_REFUSED});
+    notify_advance(&f, SECOND);
+    skip_events();
+    assert_int_equal(instance(id)->verdict.finding, FINDING_CLOSED);
+}
+
+static void service_with_only_closed_ports_is_down_after_a_minute(void **state)
+{
+    start_closed("a");
+    expect_after(MINUTE - 3 * SECOND, "");
+    expect_after(4 * SECOND, "service_down web/ (1/1)");
+    assert_non_null(strstr(latest(NULL)->reason, "only on loopback"));
+    expect_after(10 * MINUTE, "");
+}
+
+static void closed_port_beside_a_working_one_fails_after_a_minute(void **state)
+{
+    start("a", NULL);
+    start_closed("b");
+    expect_after(MINUTE - 3 * SECOND, "");
+    expect_after(4 * SECOND, "critical web/b (1/2)");
+    assert_non_null(strstr(latest("b")->reason, "only on loopback"));
+}
+
+static void port_that_opens_within_a_minute_raises_no_alert(void **state)
+{
+    const struct check_report open = {.status = CHECK_PASSING, .check = CHECK_OF_PORT};
+    start_closed("a");
+    expect_after(MINUTE - 5 * SECOND, "");
+    dns_fixture_event(&f.dns, &(struct event){.type = EVENT_REPORT, .service = "web", .id = "a", .u.report = open});
+    expect_after(10 * MINUTE, "");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1031,6 +1071,9 @@ int main(void)
         TEST(failed_instance_that_expires_needs_a_replacement),
         TEST(instance_that_never_passed_needs_no_replacement),
         TEST(instances_of_consul_only_count_towards_other_alerts),
+        TEST(service_with_only_closed_ports_is_down_after_a_minute),
+        TEST(closed_port_beside_a_working_one_fails_after_a_minute),
+        TEST(port_that_opens_within_a_minute_raises_no_alert),
         TEST(crash_names_its_container),
         TEST(loop_ends_five_minutes_after_the_last_crash),
         TEST(instances_that_ran_side_by_side_are_no_loop),

@@ -2,6 +2,7 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <stdio.h>
 
 #include <cmocka.h>
 
@@ -188,9 +189,9 @@ static void findings_are_read_back_by_name(void **state)
 
 static void findings_keep_the_numbers_that_peers_know(void **state)
 {
-    static const char *const names[N_FINDINGS] = {"none",     "unheard",     "suspected", "silent",  "failing",
-                                                  "unprobed", "last_report", "no_reply",  "refused", "vacant",
-                                                  "failed",   "gone",        "unsteady",  "error"};
+    static const char *const names[N_FINDINGS] = {
+        "none",    "unheard", "suspected", "silent", "failing",  "unprobed", "last_report", "no_reply",
+        "refused", "vacant",  "failed",    "gone",   "unsteady", "error",    "closed",      "unverified"};
     for (size_t number = 0; number < N_FINDINGS; number++)
         assert_string_equal(finding_rules[finding_of_number(number)].name, names[number]);
     assert_int_equal(finding_of_number(N_FINDINGS), FINDING_NONE);
@@ -226,10 +227,24 @@ static bool is_expected(const struct candidate *all, struct candidate c)
     return c.grade == GRADE_UP;
 }
 
+static struct instance_spec *spec_on_host(unsigned host, unsigned port)
+{
+    char address[ADDRESS_TEXT_MAX], port_text[sizeof("65535")];
+    snprintf(address, sizeof(address), "10.0.0.%u", host);
+    snprintf(port_text, sizeof(port_text), "%u", port);
+    struct instance_spec *d;
+    assert_int_equal(
+        spec_new(&(struct spec_input){.address = address, .port = port_text}, &spec_default_limits, &d, NULL), 0);
+    return d;
+}
+
 static void every_name_of_five_instances_follows_the_three_steps(void **state)
 {
     static const enum finding findings[] = {FINDING_NONE,  FINDING_UNSTEADY, FINDING_FAILING,
                                             FINDING_ERROR, FINDING_REFUSED,  FINDING_FAILED};
+    struct instance_spec *specs[N_INSTANCES];
+    for (unsigned k = 0; k < N_INSTANCES; k++)
+        specs[k] = spec_on_host(k + 1, 80);
     for (unsigned n = 0;; n++) {
         unsigned digits = n;
         struct candidate all[N_INSTANCES];
@@ -238,15 +253,47 @@ static void every_name_of_five_instances_follows_the_three_steps(void **state)
             c->finding = findings[take(&digits, ARRAY_LEN(findings))];
             c->grade = finding_rules[c->finding].grade;
             c->priority = (uint16_t)take(&digits, N_PRIORITIES);
-            name_count(&tally, c->finding, 1);
+            name_count(&tally, specs[c - all], c->finding, 1);
             if (c->grade == GRADE_UP)
                 tally.up_priority = MIN(tally.up_priority, c->priority);
         }
         if (digits != 0)
-            return;
+            break;
         for (const struct candidate *c = all; c < all + N_INSTANCES; c++)
             assert_int_equal(name_has(name_choose(&tally), c->grade, c->priority), is_expected(all, *c));
     }
+    for (unsigned k = 0; k < N_INSTANCES; k++)
+        spec_unref(specs[k]);
+}
+
+static void most_needs_two_hosts_or_a_silent_client(void **state)
+{
+    struct instance_spec *up = spec_on_host(1, 80), *a = spec_on_host(2, 80), *b = spec_on_host(2, 81),
+                         *other = spec_on_host(3, 80);
+    struct name_tally tally = {.up_priority = 0};
+    name_count(&tally, up, FINDING_NONE, 1);
+    name_count(&tally, a, FINDING_SUSPECTED, 1);
+    name_count(&tally, b, FINDING_FAILING, 1);
+    assert_false(name_seems_overloaded(&tally));
+    assert_true(name_would_have(tally, b, FINDING_FAILING, FINDING_SILENT, 0));
+
+    name_count(&tally, other, FINDING_SUSPECTED, 1);
+    assert_true(name_seems_overloaded(&tally));
+    assert_false(name_would_have(tally, b, FINDING_FAILING, FINDING_CLOSED, 0));
+    name_count(&tally, other, FINDING_SUSPECTED, -1);
+    assert_false(name_seems_overloaded(&tally));
+    spec_unref(up);
+    spec_unref(a);
+    spec_unref(b);
+    spec_unref(other);
+}
+
+FOR_ALL_EVIDENCE(closed_port_makes_a_last_resort_of_what_would_be_served)
+{
+    enum grade open = grade_of(&ev);
+    assert_int_not_equal(grade_instance(&ev), FINDING_CLOSED);
+    ev.is_closed = true;
+    assert_int_equal(grade_of(&ev), MAX(open, GRADE_LAST_RESORT));
 }
 
 int main(void)
@@ -264,6 +311,8 @@ int main(void)
         cmocka_unit_test(findings_are_read_back_by_name),
         cmocka_unit_test(findings_keep_the_numbers_that_peers_know),
         cmocka_unit_test(every_name_of_five_instances_follows_the_three_steps),
+        cmocka_unit_test(most_needs_two_hosts_or_a_silent_client),
+        cmocka_unit_test(closed_port_makes_a_last_resort_of_what_would_be_served),
     };
     return cmocka_run_group_tests_name("grade", tests, NULL, NULL);
 }
