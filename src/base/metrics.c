@@ -11,6 +11,8 @@
 #include "base/text/cstr.h"
 #include "base/text/utf8.h"
 
+#define FIELD_MAX 2048 /* Holds the value of an option. */
+
 const char *const info_section_names[INFO_SECTIONS] = {"server", "clients", "dns",      "regions",  "forward", "health",
                                                        "hosts",  "store",   "cluster",  "services", "import",  "export",
                                                        "http",   "notify",  "registry", "tokens"};
@@ -30,7 +32,7 @@ void metric_field(struct metric_sink *sink, const char *key, const char *fmt, ..
 {
     if (sink->sections == NULL)
         return;
-    char value[ERR_TEXT_MAX];
+    char value[FIELD_MAX];
     va_list args;
     va_start(args, fmt);
     vsnprintf(value, sizeof(value), fmt, args);

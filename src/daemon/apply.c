@@ -80,6 +80,7 @@ void server_apply_names(struct server *s, const struct inputs *in)
         .n_ns_v6 = ns.n_v6,
         .answer = {.is_ra_always = c->dns.ra == CONFIG_RA_ALWAYS,
                    .has_chaos = c->dns.chaos,
+                   .txt_meta = c->dns.txt_meta,
                    .version = "rollcall " PACKAGE_VERSION,
                    .server_id = s->id},
         .clusters = in->names.clusters,

@@ -9,6 +9,7 @@
 
 #include "base/io/clock.h"
 #include "base/log.h"
+#include "base/text/cstr.h"
 #include "daemon/server.h"
 #include "nameserver/workers/module.h"
 #include "control/store/metrics.h"
@@ -93,8 +94,14 @@ static void emit_domains(const void *config, struct metric_sink *sink)
     }
 }
 
+static void emit_txt_meta(const void *config, struct metric_sink *sink)
+{
+    metric_field(sink, NULL, "%s", cstr_or_empty(((const struct config *)config)->dns.txt_meta));
+}
+
 static const struct metric domain_rows[] = {
     {"domain_<n>", NULL, "One line per configured domain.", .emit = emit_domains},
+    {"txt_meta", NULL, "The metadata keys that TXT records show, or empty.", .emit = emit_txt_meta},
 };
 const struct metric_table domain_metrics = METRIC_TABLE(INFO_DNS, domain_rows);
 

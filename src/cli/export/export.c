@@ -15,6 +15,8 @@
 #include "cli/json.h"
 #include "cli/signals.h"
 #include "client/cmdline/screen.h"
+#include "client/server_info.h"
+#include "platform/config/config.h"
 
 #define COMMAND_MAX_MS 60000 /* the command is killed after this time, because it blocks further exports */
 
@@ -190,6 +192,20 @@ static bool check_minimums(const struct export_job *job)
 
 /* ── writing the file ── */
 
+/* Asks which metadata the server publishes, because a zone must show no more than its DNS does. */
+static int read_txt_meta(struct client *c, char out[CONFIG_TXT_META_MAX + 1], struct err *e)
+{
+    struct reply info;
+    int rc = client_call(c, (const char *const[]){"INFO", "dns"}, 2, &info, e);
+    if (rc == 0)
+        rc = reply_expect(&info, REPLY_TEXT, "INFO", e);
+    if (rc != 0)
+        return rc;
+    server_info_field(info.text, "txt_meta", out, CONFIG_TXT_META_MAX + 1);
+    reply_fini(&info);
+    return 0;
+}
+
 /* Reads the static records for a whole zone. If they cannot be had at all, the export goes without them. */
 static int read_static_records(struct export_job *job, struct client *c, struct err *e)
 {
@@ -272,8 +288,12 @@ static int commit(struct export_job *job, enum export_outcome *outcome, struct e
 int export_write(struct export *x, struct client *c, enum export_outcome *outcome, struct err *e)
 {
     struct export_job job = {.x = x};
-    job.run = (struct format_run){.options = &x->options, .out = &job.text, .warnings = &job.warnings};
+    char txt_meta[CONFIG_TXT_META_MAX + 1] = "";
+    job.run =
+        (struct format_run){.options = &x->options, .txt_meta = txt_meta, .out = &job.text, .warnings = &job.warnings};
     int rc = output_begin(&job.output, x->path, x->options.backup != NULL, e);
+    if (rc == 0 && x->format == &format_zone)
+        rc = read_txt_meta(c, txt_meta, e);
     if (rc == 0)
         rc = read_static_records(&job, c, e);
     if (rc == 0)

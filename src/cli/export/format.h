@@ -30,6 +30,7 @@ struct format_options {
 struct format_run {
     const struct format_options *options;
     struct static_records statics; /* zone format */
+    const char *txt_meta;          /* zone format: the server's [dns] txt_meta */
     struct buf *out;
     struct buf *warnings; /* one line for each item that the format cannot represent */
     size_t n_instances;   /* instances written so far */

@@ -9,7 +9,7 @@
  *
  *     peers.NAME, peers.TAG.NAME   A, AAAA, SRV
  *     _PORT._tcp.peers.NAME        SRV with the named port; also with _udp
- *     ID.NAME                      A, AAAA, SRV, TXT with the metadata (RFC 6763 section 6); also for a stated ID
+ *     ID.NAME                      A, AAAA, SRV, TXT with public metadata (RFC 6763 section 6); also for a stated ID
  *
  * rollcalld treats '_' as '-' in these names, so the zone has both spellings. The precedence is all, peers, ID, tag.
  * A static address, CNAME, NS or DNAME record hides them all, and any other replaces its own type. A reverse zone has
@@ -177,15 +177,14 @@ static void write_characters(struct buf *out, const char *text)
     }
 }
 
-/* Writes the instance's metadata as a TXT record of "key=value" strings. Omits a pair that is too long for one
- * string. */
+/* Writes the metadata that the server publishes as a TXT record of "key=value" strings. */
 static void write_txt(struct format_run *f, const char *owner, const struct instance_spec *spec)
 {
     buf_printf(f->out, "%s\tIN\tTXT", owner);
     size_t start = f->out->len;
     for (size_t i = 0; i < spec->n_meta; i++) {
         const struct meta *pair = &spec->more->meta[i];
-        if (strlen(pair->key) + 1 + strlen(pair->value) > META_PAIR_MAX)
+        if (!meta_is_in_txt(pair, f->txt_meta))
             continue;
         buf_puts(f->out, "\t\"");
         write_characters(f->out, pair->key);

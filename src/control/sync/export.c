@@ -65,7 +65,8 @@ static struct export_key *create_key(struct export *x, struct fair_share *share,
 /* Sets the desired value of a key from the spec, the service's TTL (SkyDNS only), and the instance's weight and
  * priority including overrides. Keeps a reference to `spec`, and queues the key for writing if the value has
  * changed. */
-static void set_value(struct export_key *k, const struct service *service, const char *id, struct instance_spec *spec)
+static void set_value(const struct export *x, struct export_key *k, const struct service *service, const char *id,
+                      struct instance_spec *spec)
 {
     uint32_t ttl_s = 0;
     if (k->source->form == IMPORT_SKYDNS)
@@ -79,6 +80,8 @@ static void set_value(struct export_key *k, const struct service *service, const
     }
     bool has_same_spec = k->spec != NULL && spec_equal_except_lease(k->spec, spec);
     bool has_same_numbers = k->ttl_s == ttl_s && k->weight == weight && k->priority == priority;
+    bool shows_text = x->shows_text && spec_meta(spec, EXPORT_META_TEXT) != NULL;
+    bool has_same_text = k->shows_text == shows_text;
 
     struct instance_spec *old = k->spec;
     k->spec = spec_ref(spec);
@@ -86,7 +89,8 @@ static void set_value(struct export_key *k, const struct service *service, const
     k->ttl_s = ttl_s;
     k->weight = weight;
     k->priority = priority;
-    if (!has_same_spec || !has_same_numbers)
+    k->shows_text = shows_text;
+    if (!has_same_spec || !has_same_numbers || !has_same_text)
         export_key_queue(k);
 }
 
@@ -125,7 +129,7 @@ static void update_key(struct export *x, const struct import_source *s, const st
         return;
 
     if (spec != NULL)
-        set_value(k, service, id, spec);
+        set_value(x, k, service, id, spec);
     else
         clear_value(x, k);
 }
@@ -142,6 +146,12 @@ static void sync_instance(struct export *x, const struct instance *i)
 {
     bool is_exported = instance_is_served(i) && !i->service->is_hidden && !import_owns(x->registry, i);
     update_keys(x, i->service, i->spec->id, is_exported ? i->spec : NULL);
+}
+
+void export_show_text(struct export *x, bool shows_text)
+{
+    x->needs_walk |= x->is_writer && x->shows_text != shows_text;
+    x->shows_text = shows_text;
 }
 
 void export_change(struct export *x, const struct registry_change *change)

@@ -14,14 +14,16 @@
 #include "control/sync/import.h"
 #include "model/registry/registry.h"
 
-#define EXPORT_KEY_MAX (IMPORT_KEY_MAX + SERVICE_NAME_MAX + INSTANCE_ID_MAX + 2)
+#define EXPORT_KEY_MAX   (IMPORT_KEY_MAX + SERVICE_NAME_MAX + INSTANCE_ID_MAX + 2)
+#define EXPORT_META_TEXT "text" /* The metadata key whose value CoreDNS serves as a TXT record. */
 
 /* Writes an instance's etcd key, not NUL-terminated. Returns its length, or 0 if `s` does not cover the service. */
 size_t export_key(const struct import_source *s, const struct service *service, const char *id,
                   char out[EXPORT_KEY_MAX]);
-/* Appends an instance's etcd value to `out`. `ttl_s` is the DNS TTL, which only the SkyDNS format includes. */
+/* Appends an instance's etcd value to `out`. Only the SkyDNS format includes `ttl_s`, the DNS TTL, and with
+ * `shows_text` the metadata EXPORT_META_TEXT. */
 void export_value(const struct import_source *s, const struct instance_spec *spec, uint16_t weight, unsigned priority,
-                  uint32_t ttl_s, struct buf *out);
+                  uint32_t ttl_s, bool shows_text, struct buf *out);
 
 struct export_sink {
     void *arg;
@@ -44,6 +46,8 @@ struct export *export_new(const struct export_options *o, const struct export_si
 /* Frees the exporter. The keys stay until their lease expires, so readers do not notice a restart. Call it before
  * freeing the registry; callbacks of pending etcd calls must not run afterwards. Accepts NULL. */
 void export_free(struct export *x);
+/* Sets whether the values have EXPORT_META_TEXT, as they initially do not. A change writes the keys again. */
+void export_show_text(struct export *x, bool shows_text);
 /* Updates the desired keys for an EFFECT_CHANGE that the registry has applied. A change of a whole service schedules a
  * full scan. Does nothing unless this process is the writer. */
 void export_change(struct export *x, const struct registry_change *change);

@@ -99,10 +99,10 @@ static void add_endpoint(const struct instance_spec *spec, struct buf *out)
 /* Appends the JSON value of a SkyDNS record, with the priority and weight shifted and scaled to the SkyDNS defaults.
  * "ttl" is always written, because CoreDNS would otherwise use the key's lease ID as the TTL. */
 static void add_skydns(const struct instance_spec *spec, uint16_t weight, unsigned priority, uint32_t ttl_s,
-                       struct buf *out)
+                       bool shows_text, struct buf *out)
 {
     char address[ADDRESS_TEXT_MAX];
-    const char *text = spec_meta(spec, "text");
+    const char *text = shows_text ? spec_meta(spec, EXPORT_META_TEXT) : NULL;
     struct json j = json_begin(out, false);
     json_open(&j, NULL, '{');
     json_text(&j, "host", spec_target(spec, NULL, address));
@@ -117,10 +117,10 @@ static void add_skydns(const struct instance_spec *spec, uint16_t weight, unsign
 }
 
 void export_value(const struct import_source *s, const struct instance_spec *spec, uint16_t weight, unsigned priority,
-                  uint32_t ttl_s, struct buf *out)
+                  uint32_t ttl_s, bool shows_text, struct buf *out)
 {
     if (s->form == IMPORT_SKYDNS)
-        add_skydns(spec, weight, priority, ttl_s, out);
+        add_skydns(spec, weight, priority, ttl_s, shows_text, out);
     else if (s->form == IMPORT_ENDPOINTS)
         add_endpoint(spec, out);
     else

@@ -21,7 +21,8 @@ struct export_key {
     int64_t lease;              /* Lease of the latest put that was sent, or 0 if the key was never written. */
     uint32_t ttl_s;
     uint16_t len, weight, priority; /* The last two include overrides. */
-    bool is_written;                /* etcd has the desired value. */
+    bool shows_text;
+    bool is_written; /* etcd has the desired value. */
     char key[];
 };
 
@@ -33,6 +34,7 @@ struct export
     struct etcd *etcd;
     uint64_t now_ms;
     bool is_writer;
+    bool shows_text; /* See export_show_text. */
 
     struct map keys;
     struct fair_queue pending; /* Keys to write or delete. Tokens and services take turns. */

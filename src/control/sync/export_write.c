@@ -233,7 +233,7 @@ static void prepare_txn(struct export *x, struct export_key *k, struct export_tx
     out->get = (struct etcd_op){.type = ETCD_GET, .key = k->key, .key_len = k->len};
     out->change = (struct etcd_op){.type = ETCD_DELETE, .key = k->key, .key_len = k->len};
     if (k->spec != NULL) {
-        export_value(k->source, k->spec, k->weight, k->priority, k->ttl_s, &x->values);
+        export_value(k->source, k->spec, k->weight, k->priority, k->ttl_s, k->shows_text, &x->values);
         k->lease = x->lease;
         out->change.type = ETCD_PUT;
         out->change.value_len = x->values.len - out->value_offset;

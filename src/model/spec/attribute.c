@@ -146,6 +146,23 @@ const struct named_port *spec_any_port(const struct instance_spec *d, const char
     return spec_port(d, folded, true);
 }
 
+bool meta_key_is_public(const char *key, const char *txt_meta)
+{
+    static const char separators[] = ", \t";
+    for (const char *at = txt_meta; *at != '\0'; at += strspn(at, separators)) {
+        size_t len = strcspn(at, separators);
+        if ((len == 1 && *at == '*') || (len == strlen(key) && memcmp(at, key, len) == 0))
+            return true;
+        at += len;
+    }
+    return false;
+}
+
+bool meta_is_in_txt(const struct meta *pair, const char *txt_meta)
+{
+    return meta_key_is_public(pair->key, txt_meta) && strlen(pair->key) + 1 + strlen(pair->value) <= META_PAIR_MAX;
+}
+
 const char *spec_meta(const struct instance_spec *d, const char *key)
 {
     for (uint16_t i = 0; i < d->n_meta; i++)

@@ -189,6 +189,10 @@ bool spec_is_bound(const struct instance_spec *d);
 bool spec_probes_loopback(const struct instance_spec *d, const struct check_spec *fallback, bool is_local);
 /* Returns the metadata value for `key`, which `d` owns, or NULL if there is none. */
 const char *spec_meta(const struct instance_spec *d, const char *key);
+/* Returns whether a value of [dns] txt_meta has the key, or "*". */
+bool meta_key_is_public(const char *key, const char *txt_meta);
+/* Returns whether the pair is public, and fits in a string of a TXT record. */
+bool meta_is_in_txt(const struct meta *pair, const char *txt_meta);
 /* Like spec_meta, for a key that ends with the number of the check at index `k`. */
 const char *spec_check_meta(const struct instance_spec *d, const char *prefix, size_t k);
 /* Returns whether the weight was registered as one of Consul's Weights, which affect only SRV records. */

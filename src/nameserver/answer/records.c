@@ -268,6 +268,7 @@ void records_fill(const struct response *resp, const struct selection *sel, uint
                  .regions = resp->snapshot->regions,
                  .client_region = sel->client_region,
                  .served = list->served},
+        .txt_meta = resp->snapshot->txt_meta,
         .type = type,
         .ttl_s = response_ttl_s(resp, list),
     };

@@ -280,8 +280,8 @@ static void add_srv(const struct rrset_builder *b, struct template_set_source *s
 /* ── TXT ── */
 
 /* Adds the metadata as TXT: one key=value string per pair, or a single empty string (RFC 6763 section 6). Pairs that
- * are too long for a string, or for the rest of the record, are skipped. */
-static void add_txt(struct template_source *s, const struct instance_spec *spec)
+ * are not public, or too long for the rest of the record, are skipped. */
+static void add_txt(struct template_source *s, const struct instance_spec *spec, const char *public_keys)
 {
     struct template_rr *rr = template_source_begin_rr(s);
     struct buf *out = &s->bytes;
@@ -291,7 +291,7 @@ static void add_txt(struct template_source *s, const struct instance_spec *spec)
         size_t key_len = strlen(key);
         size_t value_len = strlen(value);
         size_t pair_len = key_len + 1 + value_len;
-        if (pair_len > META_PAIR_MAX || out->len + 1 + pair_len > UINT16_MAX)
+        if (!meta_is_in_txt(&spec->more->meta[i], public_keys) || out->len + 1 + pair_len > UINT16_MAX)
             continue;
         buf_putc(out, (char)pair_len);
         buf_append(out, key, key_len);
@@ -312,7 +312,7 @@ struct template_set_source *rrset_add(struct rrset_builder *b, const struct memb
     if (b->type == DNS_SRV)
         add_srv(b, set, sample);
     else if (b->type == DNS_TXT)
-        add_txt(b->source, sample->members[0]->spec);
+        add_txt(b->source, sample->members[0]->spec, b->txt_meta);
     else
         add_addresses(b, set, sample);
     return set;

@@ -16,6 +16,7 @@ struct rrset_builder {
     const struct snapshot_domain *domain; /* The domain of the name, and of its targets. */
     struct member_view view;
     struct address_policy policy; /* Not used for SRV records. */
+    const char *txt_meta;         /* [dns] txt_meta, for TXT records. */
     uint16_t type;
     uint32_t ttl_s;
     bool has_all_active; /* Output: the addresses ended at a standby member, so a larger sample would add none. */

@@ -36,6 +36,7 @@ static void fill_snapshot(struct publisher *p, const struct publish_options *o, 
     snap->server_id = o->answer.server_id;
     snap->ttl_floor_s = publish_ttl_floor_s(o);
     snap->has_failover = o->has_failover;
+    CSTR_COPY(snap->txt_meta, cstr_or_empty(o->answer.txt_meta));
     set_options(snap, &o->answer);
 
     for (size_t i = 0; i < o->n_domains; i++) {

@@ -81,6 +81,7 @@ void pub_reload_key_write(struct buf *out, const struct publish_options *o)
     put_u32(out, o->ttl_s);
     put_bytes(out, o->ns_v4, o->n_ns_v4 * sizeof(o->ns_v4[0]));
     put_bytes(out, o->ns_v6, o->n_ns_v6 * sizeof(o->ns_v6[0]));
+    put_text(out, o->answer.txt_meta);
     put_text(out, o->answer.version);
     put_text(out, o->answer.server_id);
     put_bytes(out, o->failover, sizeof(o->failover));

@@ -23,6 +23,7 @@
 #define CONFIG_SUBNETS_MAX  256     /* subnets per region; about as many as fit on one line */
 #define CONFIG_HOST_MAX     255     /* maximum length of a host name, in bytes */
 #define CONFIG_DOMAIN_MAX   120     /* maximum wire length of a domain; leaves room for ID.SERVICE labels */
+#define CONFIG_TXT_META_MAX 1024    /* maximum length of [dns] txt_meta in bytes */
 #define CONFIG_LINE_MAX     4096    /* maximum line length in bytes; a longer line is an error */
 #define CONFIG_FILE_MAX     1048576 /* maximum size of a configuration file, in bytes */
 #define CONFIG_DROP_INS_MAX 256     /* maximum number of files in conf.d */
@@ -126,6 +127,7 @@ struct config {
         struct config_clusters failover;
         enum { CONFIG_RA_AUTO, CONFIG_RA_ALWAYS } ra;
         bool chaos;
+        char *txt_meta;                                /* the metadata keys that TXT records show, or NULL */
         uint32_t tcp_clients, tcp_clients_per_address; /* TCP connection limits per worker */
         uint32_t rate_limit;                           /* responses/s per worker and client network; 0 disables RRL */
         struct config_clients rate_limit_except;

@@ -85,7 +85,7 @@ static void check_etcd_key(const struct instance *i, enum config_import_form for
     char key[EXPORT_KEY_MAX + 1] = "";
     struct buf value = {0};
     size_t key_len = export_key(&target, i->service, i->spec->id, key);
-    export_value(&target, i->spec, instance_weight(i), instance_priority(i), 5, &value);
+    export_value(&target, i->spec, instance_weight(i), instance_priority(i), 5, true, &value);
     const struct etcd_kv kv = {.key = key, .key_len = key_len, .value = buf_cstr(&value), .value_len = value.len};
 
     struct import_instance imported;

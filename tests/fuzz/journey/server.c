@@ -140,6 +140,7 @@ static void configure_registry(struct server *s, const struct config *c, const s
 static void configure_publisher(struct server *s, const struct config *c, const struct zones *zones)
 {
     const struct publish_options options = {
+        .answer.txt_meta = "*",
         .domains = zones->domains,
         .n_domains = zones->n_domains,
         .negative_ttl_s = c->dns.negative_ttl_s,
@@ -223,17 +224,20 @@ static int prepare_shared(void *arg, const struct shared_request *q, const char 
     return rc;
 }
 
-/* `rollcall restore` compares this ID with that of the backup. */
+/* `rollcall restore` compares this ID with that of the backup, and an exported zone has all metadata. */
 static void collect_info(void *arg, struct metric_sink *sink)
 {
     struct info {
-        const char *id;
+        const char *id, *txt_meta;
     };
     static const struct metric rows[] = {{"registry_id", NULL, "", METRIC_MEMBER(struct info, id)}};
     static const struct metric_table table = METRIC_TABLE(INFO_STORE, rows);
+    static const struct metric dns_rows[] = {{"txt_meta", NULL, "", METRIC_MEMBER(struct info, txt_meta)}};
+    static const struct metric_table dns_table = METRIC_TABLE(INFO_DNS, dns_rows);
     struct server *s = arg;
-    metrics_emit(sink, &table, &(struct info){s->registry_id});
+    metrics_emit(sink, &table, &(struct info){.id = s->registry_id});
     metrics_emit(sink, &registry_metrics, s->registry);
+    metrics_emit(sink, &dns_table, &(struct info){.txt_meta = "*"});
 }
 
 /* ── requests ── */

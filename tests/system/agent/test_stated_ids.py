@@ -32,7 +32,7 @@ def state(s, exact_id, address, *more, stated="m1"):
 
 @pytest.mark.parametrize("stated, label", [("m1", "m1"), ("Member_1", "member-1"), ("m" * 63, "m" * 63)])
 def test_id_in_a_file_is_a_name_and_the_srv_target(server, start_agent, tmp_path, stated, label):
-    s = server()
+    s = server(options={"dns.txt_meta": "k"})
     put(tmp_path / "services.d", "db.json",
         {**M1, "id": stated, "tags": ["blue"], "ports": {"peer": 81}, "meta": {"k": "v"}})
     start_agent(s)

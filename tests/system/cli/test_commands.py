@@ -22,7 +22,7 @@ def plain(*args, env=None):
 
 
 def test_register_is_seen_by_dns(server):
-    s = server()
+    s = server(options={"dns.txt_meta": "zone"})
     done = s.cli("register", "web", "10.0.0.5", "8080", "--ttl", "20s", "--tag", "v2", "--meta", "zone=a=b",
                  "--weight", "3", "--named-port", "metrics=9100", "--check", "ttl 15s", "--region", "EU-1",
                  "--addr", "office=203.0.113.7")

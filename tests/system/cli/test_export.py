@@ -150,7 +150,8 @@ def test_prometheus_gets_a_list_of_groups(server):
 
 
 def test_exported_zone_matches_dns_responses(server):
-    s = server(domain="example.internal", options={"dns.domain": "example.internal", "dns.answer": "all"})
+    s = server(domain="example.internal",
+               options={"dns.domain": "example.internal", "dns.answer": "all", "dns.txt_meta": "*"})
     fill(s)
     s.call("REGISTER", "web", "10.0.0.9", 80, "TAG", "v1.2", "TAG", "all", "TAG", ".".join(["x" * 60] * 4), "WEIGHT", 9)
     s.call("REGISTER", "user_service", "10.0.0.10", 80, "ID", "all")

@@ -340,6 +340,7 @@ static void a_purge_continues_after_a_full_list(void **state)
 /* ── export ── */
 
 #define ZONE        "export --format zone --domain d"
+#define TXT_META    "> INFO dns\n< 'txt_meta:'\n"
 #define NO_SERVICES "> LIST\n< []\n"
 #define RECORDS     "'records':{'':['A','SRV'],'t':['A','SRV']}"
 #define INSTANCE    "{'id':'a','address':'10.0.0.5','port':80,'served':true,'tags':['t']," RECORDS "}"
@@ -349,29 +350,31 @@ static void a_purge_continues_after_a_full_list(void **state)
 static void static_records_are_read_page_by_page(void **state)
 {
     expect(ZONE, CLI_OK,
-           "> ZONE d 0\n< {'records':'d.\\t5\\tIN\\tTXT\\tx\\nd.\\t5\\tIN\\tNS\\tns.\\n','cursor':7}\n"
-           "> ZONE d 7\n< {'records':'x.d.\\t5\\tIN\\tNS\\tother.\\n','cursor':0}\n" NO_SERVICES SOA_END
-           "d.\t5\tIN\tNS\tns.\nd.\t5\tIN\tTXT\tx\nx.d.\t5\tIN\tNS\tother.\n");
+           TXT_META "> ZONE d 0\n< {'records':'d.\\t5\\tIN\\tTXT\\tx\\nd.\\t5\\tIN\\tNS\\tns.\\n','cursor':7}\n"
+                    "> ZONE d 7\n< {'records':'x.d.\\t5\\tIN\\tNS\\tother.\\n','cursor':0}\n" NO_SERVICES SOA_END
+                    "d.\t5\tIN\tNS\tns.\nd.\t5\tIN\tTXT\tx\nx.d.\t5\tIN\tNS\tother.\n");
     expect(ZONE " --ns one --ns two", CLI_OK,
-           "> ZONE d 0\n< {'records':'d.\\t5\\tIN\\tNS\\tns.\\n'}\n" NO_SERVICES
-           "...@\tIN\tSOA\tone. hostmaster (\n" SOA_END "@\tIN\tNS\tone.\n@\tIN\tNS\ttwo.\n");
+           TXT_META "> ZONE d 0\n< {'records':'d.\\t5\\tIN\\tNS\\tns.\\n'}\n" NO_SERVICES
+                    "...@\tIN\tSOA\tone. hostmaster (\n" SOA_END "@\tIN\tNS\tone.\n@\tIN\tNS\ttwo.\n");
 }
 
 static void only_a_lasting_refusal_gives_a_zone_without_static_records(void **state)
 {
     expect(ZONE, CLI_OK,
-           "> ZONE d 0\n< -ERR unknown command\n" NO_SERVICES
-           "...the zone lacks the server's static records: ERR unknown "
-           "command\n...@\tIN\tNS\tlocalhost.\n");
-    expect(ZONE, CLI_REFUSED, "> ZONE d 0\n< {'cursor':7}\n> ZONE d 7\n< -UNAVAILABLE changed\nrollcall: ...\n");
-    expect(ZONE, CLI_REFUSED, "> ZONE d 0\n< -NOAUTH send a token\nrollcall: ...\n");
-    expect(ZONE, CLI_UNREACHABLE, "> ZONE d 0\n< {'cursor':7}\n> ZONE d 7\n< lost\nrollcall: ...\n");
-    expect(ZONE " web", CLI_OK, "> LIST web...\n< []\n...@\tIN\tNS\tlocalhost.\n");
+           TXT_META "> ZONE d 0\n< -ERR unknown command\n" NO_SERVICES
+                    "...the zone lacks the server's static records: ERR unknown "
+                    "command\n...@\tIN\tNS\tlocalhost.\n");
+    expect(ZONE, CLI_REFUSED,
+           TXT_META "> ZONE d 0\n< {'cursor':7}\n> ZONE d 7\n< -UNAVAILABLE changed\nrollcall: ...\n");
+    expect(ZONE, CLI_REFUSED, TXT_META "> ZONE d 0\n< -NOAUTH send a token\nrollcall: ...\n");
+    expect(ZONE, CLI_UNREACHABLE, TXT_META "> ZONE d 0\n< {'cursor':7}\n> ZONE d 7\n< lost\nrollcall: ...\n");
+    expect(ZONE " web", CLI_OK, TXT_META "> LIST web...\n< []\n...@\tIN\tNS\tlocalhost.\n");
 }
 
 static void static_names_and_delegations_hide_registered_names(void **state)
 {
     expect(ZONE, CLI_OK,
+           TXT_META
            "> ZONE d 0\n< {'records':'w.d.\\t5\\tIN\\tCNAME\\tx.\\nt.w.d.\\t5\\tIN\\tNS\\tns.\\n"
            "peers.w.d.\\t5\\tIN\\tDNAME\\tx.\\n-w.-t.d.\\t5\\tIN\\tCNAME\\tx.\\n_udp.d.\\t5\\tIN\\tDNAME\\tx.\\n'}\n"
            "> LIST\n< [{'name':'w'}]\n> LIST w...\n< [" INSTANCE "]\n..._udp.d.\t5\tIN\tDNAME\tx.\n"

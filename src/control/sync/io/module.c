@@ -78,6 +78,14 @@ static int load(struct config *c, void **files, struct err *e)
     return etcd_load_credentials(etcd_config(c), files, e);
 }
 
+static void reloaded(void *self, const struct module_settings *settings)
+{
+    struct etcdsync *s = self;
+    const char *txt_meta = cstr_or_empty(settings->config->dns.txt_meta);
+    if (s->export != NULL)
+        export_show_text(s->export, meta_key_is_public(EXPORT_META_TEXT, txt_meta));
+}
+
 int etcdsync_module_start(struct etcdsync *s, const struct etcdsync_module_deps *deps,
                           const struct module_settings *settings, struct err *e)
 {
@@ -90,6 +98,7 @@ int etcdsync_module_start(struct etcdsync *s, const struct etcdsync_module_deps 
     s->imports = imports_new(deps, c, s->etcd);
     if (etcd_config(c)->n_export > 0)
         start_export(s, c);
+    reloaded(s, settings);
     return 0;
 }
 
@@ -178,6 +187,7 @@ const struct module etcdsync_module = {
     .is_enabled = is_enabled,
     .load = load,
     .unload = secret_free,
+    .reloaded = reloaded,
     .on_event = on_event,
     .on_change = on_change,
     .next_ms = next_ms,

@@ -27,6 +27,7 @@ struct answer_reader; /* Per-worker state: template cache, random number generat
 struct answer_options {
     bool is_ra_always;
     bool has_chaos;        /* Answer class CH queries for version.bind, hostname.bind and id.server. */
+    const char *txt_meta;  /* The metadata keys that TXT records show, or NULL. Copied. */
     const char *version;   /* Text of version.bind. Not copied; must outlive the database. */
     const char *server_id; /* Text of id.server: the host name or the configured id. */
 };

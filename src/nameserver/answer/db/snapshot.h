@@ -16,6 +16,7 @@
 #include "base/rcu.h"
 #include "base/rng.h"
 #include "dns/search_suffix.h"
+#include "platform/config/config.h"
 
 #define SOA_NUMBERS_LEN 20 /* The serial and the four timers that end an SOA record. */
 #define SOA_MAX         (RR_FIXED + 2 * DNS_NAME_MAX + SOA_NUMBERS_LEN)
@@ -55,6 +56,7 @@ struct snapshot {
      * zone of its own, so the queried name takes the place of the apex. */
     struct snapshot_domain reverse;
     bool has_cuts, has_wildcards; /* Set if any domain has them. */
+    char txt_meta[CONFIG_TXT_META_MAX + 1];
     bool has_supplements;
     bool has_failover; /* At least one service has cross-cluster failover configured. */
     size_t n_domains, n_clusters;

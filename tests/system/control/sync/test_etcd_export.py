@@ -61,3 +61,14 @@ def test_new_leader_continues_the_export(cluster):
     assert contents(c.etcd) == {"/svc/web/rollcall-a": "10.0.0.1:80"}
     other.call("DEREGISTER", "web", "a")
     wait_for(c.etcd, {})
+
+
+def test_text_for_coredns_follows_txt_meta(server):
+    key = "/skydns/local/service/web/rollcall-a"
+    with Etcd() as etcd:
+        s = server(options={"etcd.endpoints": etcd.endpoints, "etcd.export": "skydns:/skydns"})
+        s.call("REGISTER", "web", "10.0.0.1", "80", "ID", "a", "TTL", 0, "META", "text", "hunter2")
+        wait_for(etcd, {key: WEB_A[key]})
+        for keys, text in ("version, text", {"text": "hunter2"}), ("version", {}):
+            s.cli("config", "apply", "-", stdin=f"[dns]\ntxt_meta = {keys}\n")
+            wait_for(etcd, {key: WEB_A[key] | text})

@@ -8,7 +8,8 @@ D = "service.local"
 
 @pytest.fixture(scope="module")
 def daemon(module_server):
-    s = module_server(options={"dns.domain": "service.local, svc.internal", "dns.ttl": 5, "server.workers": 1})
+    s = module_server(options={"dns.domain": "service.local, svc.internal", "dns.ttl": 5, "server.workers": 1,
+                               "dns.txt_meta": "zone, color"})
     s.call("REGISTER", "User_Service", "10.0.0.1", 8080, "ID", "a", "TAG", "v1", "TAG", "blue", "TTL", "1h",
            "META", "zone", "eu", "META", "color", "dark blue", "PORT", "metrics", 9100, "PORT", "gossip", "7946/udp")
     s.call("REGISTER", "user-service", "10.0.0.2", 8081, "ID", "b", "TAG", "v2", "TTL", "1h", "WEIGHT", 3, "PRIORITY",
@@ -216,7 +217,7 @@ def test_precedence_is_all_then_id_then_tag(server, service):
 
 @pytest.mark.parametrize("instance", ["all", "ALL"])
 def test_target_of_the_id_all_leads_to_that_instance_only(server, instance):
-    s = server()
+    s = server(options={"dns.txt_meta": "k"})
     target = f"all.{instance}.web.{D}."
     s.call("REGISTER", "web", "10.0.0.1", 81, "ID", instance, "META", "k", "v")
     s.call("REGISTER", "web", "10.0.0.2", 82)

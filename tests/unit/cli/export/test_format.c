@@ -33,7 +33,7 @@ static void setup(struct format_fixture *b, const struct format *format)
     b->options = (struct format_options){.domain = "service.local", .ttl_s = 5};
     buf_init(&b->out, 0);
     buf_init(&b->warnings, 0);
-    b->run = (struct format_run){.options = &b->options, .out = &b->out, .warnings = &b->warnings};
+    b->run = (struct format_run){.options = &b->options, .txt_meta = "*", .out = &b->out, .warnings = &b->warnings};
     b->format = format;
     if (format->begin != NULL)
         format->begin(&b->run);

@@ -109,6 +109,7 @@ static void start(uint64_t seed, const char *form, const char *where)
         vtimer_init(&w->tick, &fixture.time, NULL, on_tick);
         w->etcd = etcd_model_connect(fixture.etcd, NULL);
         w->export = export_new(&o, &sink, fixture.world.registry, w->etcd);
+        export_show_text(w->export, true);
     }
     set_writer(0, true);
 }

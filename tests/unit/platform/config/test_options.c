@@ -57,6 +57,7 @@ static void dns_options_match_the_specification(void **state)
         {"failover", "", NULL, NULL, NULL, "dc2.service.local", ".", NULL, RELOADS},
         {"ra", "auto", NULL, "auto", "always", "", "never", "always", RELOADS},
         {"allow", "", NULL, "0.0.0.0/0", "::1/128", NULL, "10.0.0.0/33", "10.0.0.0/8", RELOADS},
+        {"txt_meta", "", NULL, "*", "version, commit", NULL, NULL, "zone", RELOADS},
         {"chaos", "yes", NULL, "on", "no", "", "perhaps", "no", RELOADS},
         {"tcp_clients", "2000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
         {"tcp_clients_per_address", "200", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},

@@ -52,6 +52,7 @@ static const struct {
     {"http", "datacenter", "a policy"},
     {"http", "agent_per_host", "a policy"},
     {"access", "anonymous", "rights, and no right reads a local file"},
+    {"dns", "txt_meta", "it publishes only metadata of instances, which every admin can read"},
     {"dns", "failover", "it chooses among the node's own [forward] sections"},
     {"service", "failover", "it chooses among the node's own [forward] sections"},
     {"dns", "domain", "it directs the traffic of the server's clients, as every admin can; see docs/SECURITY.md"},
