@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/io/file.h"
 #include "base/log.h"
 #include "base/text/ascii.h"
 #include "base/xalloc.h"
@@ -193,7 +194,7 @@ static int show_config(struct options *o)
     struct buf text = {0};
     use_default_file(o);
     o->source.may_lack_regions = true; /* The shared settings are left out, since they hold secrets. */
-    if (config_load(&o->source, &c, &e) != 0)
+    if (file_protect_stdout(&e) != 0 || config_load(&o->source, &c, &e) != 0)
         return report_failure(&e);
     config_write_settings(c, &text);
     fputs(buf_cstr(&text), stdout);

@@ -8,6 +8,7 @@
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/io/clock.h"
@@ -124,4 +125,14 @@ int file_replace(const char *path, const void *data, size_t len, mode_t mode, en
 int file_compare_names(const struct dirent **a, const struct dirent **b)
 {
     return strcmp((*a)->d_name, (*b)->d_name);
+}
+
+int file_protect_stdout(struct err *e)
+{
+    struct stat st;
+    bool is_public = fstat(STDOUT_FILENO, &st) == 0 && S_ISREG(st.st_mode) && (st.st_mode & S_IROTH) != 0;
+    if (is_public && fchmod(STDOUT_FILENO, 0600) != 0)
+        return err_set(e, ERR_IO, "cannot hide the output file from other users: %s; give it mode 600, or use a pipe",
+                       strerror(errno));
+    return 0;
 }

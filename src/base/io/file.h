@@ -30,4 +30,8 @@ enum file_sync {
  * is replaced, not followed. Returns 0, or ERR_IO and changes nothing. */
 int file_replace(const char *path, const void *data, size_t len, mode_t mode, enum file_sync sync) MUST_CHECK;
 
+/* Gives standard output mode 0600 if it is a file that all users can read, as a shell's redirection usually creates.
+ * Call this before printing a secret. Returns 0, or ERR_IO with a message if the mode cannot be changed. */
+int file_protect_stdout(struct err *e) MUST_CHECK;
+
 #endif

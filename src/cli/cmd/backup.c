@@ -185,6 +185,8 @@ int cli_cmd_backup(struct cli *cli, struct args *a)
     if (strcmp(x.path, "-") == 0) {
         if (rotates)
             return cli_usage(cli, "--rotate needs a directory, not standard output");
+        if (file_protect_stdout(&e) != 0)
+            return cli_fail(CLI_REFUSED, "%s", e.text);
         x.path = NULL;
     } else {
         /* The directory or the copy of the old file would come first. */

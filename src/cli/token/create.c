@@ -7,6 +7,7 @@
 
 #include "base/array.h"
 #include "base/io/backoff.h"
+#include "base/io/file.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
@@ -327,6 +328,9 @@ static int create_in_file(const struct creation *c)
 int token_create(struct cli *cli, const struct token_args *args)
 {
     struct creation c = {.cli = cli, .args = args};
+    struct err e;
+    if (args->output == NULL && file_protect_stdout(&e) != 0)
+        return cli_fail(CLI_REFUSED, "%s", e.text);
     int status = choose_secret(&c);
     if (status != CLI_OK)
         return status;

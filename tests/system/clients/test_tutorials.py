@@ -125,7 +125,7 @@ def test_access_control(terminal, guide):
     terminal.run("! rollcall --token-file shop.token register db 10.0.0.1 1")
     guide.run("sudo rollcall token revoke shop")
     terminal.run("! rollcall --token-file shop.token ls && rollcall --token-file shop.2.token ls")
-    guide.run("(umask 077")  # gives shop a new secret
+    guide.run("sudo rollcall token create shop")  # gives shop a new secret
     terminal.run("rollcall --token-file new.token register web 10.0.0.5 80 --id a --ttl 0")
     terminal.run('curl -f -x "" -X DELETE -H "X-Consul-Token: $(cat new.token)" 127.0.0.1:8500/v1/instances/web/a')
     event = guide.take("event=deregistered")
@@ -135,7 +135,7 @@ def test_access_control(terminal, guide):
     terminal.run("rollcall --token-file new.token register web 10.0.0.66 80 --id thief --ttl 0")
     terminal.run("rollcall --token-file new.token register web 10.0.0.6 80 --id own --ttl 0")
     terminal.run(guide.take("sudo rollcall token revoke shop"), "... thief ...")
-    guide.run("(umask 077")
+    guide.run("sudo rollcall token create shop-3")
     terminal.run("rollcall --token-file shop-3.token register web 10.0.0.6 80 --id own --ttl 0")
     guide.run("sudo rollcall token revoke shop --purge")
     serves(terminal, "web", "10.0.0.6")
