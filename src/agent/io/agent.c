@@ -78,11 +78,11 @@ static void log_rejection(const struct source_instance *instance, const char *re
 static void log_status(const char *service, const struct instance_spec *registered, size_t check,
                        const struct check_state *state)
 {
-    char text[CHECK_OUTPUT_MAX];
+    char label[CHECK_LABEL_MAX], text[CHECK_OUTPUT_MAX];
     const struct check_spec *spec = &registered->more->checks[check];
     bool is_normal = state->status == CHECK_PASSING || spec->has_tag;
     log_event(is_normal ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "check", "service", service, "id", registered->id, "check",
-              spec->text + strlen(CHECK_DELEGATED), "status", check_status_name(state->status), "output",
+              check_label(spec, label) + strlen(CHECK_DELEGATED), "status", check_status_name(state->status), "output",
               check_output_public(state->output, state->public_len, text), NULL);
 }
 

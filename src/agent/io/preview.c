@@ -63,7 +63,7 @@ static void add_cell(struct screen_table *t, struct buf *text)
 
 static void write_row(struct screen_table *t, const struct manifest_item *item)
 {
-    char address[ADDRESS_TEXT_MAX], label[CHECK_LABEL_MAX];
+    char address[ADDRESS_TEXT_MAX], check[CHECK_SPEC_TEXT_MAX];
     const struct instance_spec *d = item->spec;
     struct buf text = {0};
     screen_cell(t, item->service);
@@ -74,7 +74,7 @@ static void write_row(struct screen_table *t, const struct manifest_item *item)
         buf_printf(&text, "%s%s", k > 0 ? "," : "", d->more->tags[k]);
     add_cell(t, &text);
     for (size_t k = 0; k < d->n_checks; k++)
-        buf_printf(&text, "%s%s", k > 0 ? ", " : "", check_label(&d->more->checks[k], label));
+        buf_printf(&text, "%s%s", k > 0 ? ", " : "", check_redact(&d->more->checks[k], check));
     add_cell(t, &text);
     screen_cell(t, attribute_text(d, ATTRIBUTE_SOURCE));
     buf_fini(&text);

@@ -482,7 +482,9 @@ char *check_printable_url(const char *url, char out[CHECK_LABEL_MAX])
     const char *start = strrchr(url, '@');
     if (start == NULL)
         start = url;
-    const char *end = url + strcspn(url, "?#=");
+    const char *scheme_end = url + strcspn(url, ":/?#=");
+    const char *authority = scheme_end + strspn(scheme_end, *scheme_end == ':' ? ":/" : "");
+    const char *end = authority + strcspn(authority, "/?#=");
     int len = 0;
     if (end > start)
         len = (int)(end - start);
@@ -758,7 +760,13 @@ char *check_redact(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX])
 char *check_label(const struct check_spec *s, char out[CHECK_LABEL_MAX])
 {
     char text[CHECK_SPEC_TEXT_MAX];
-    snprintf(out, CHECK_LABEL_MAX, "%.*s", CHECK_LABEL_MAX - 1, check_redact(s, text));
+    const char *options = text + word_len(check_redact(s, text));
+    const char *authority = strstr(text, "://");
+    const char *path = authority != NULL ? strchr(authority + strlen("://"), '/') : NULL;
+    if (path != NULL && path + 1 < options)
+        snprintf(out, CHECK_LABEL_MAX, "%.*s/*%s", (int)(path - text), text, options);
+    else
+        snprintf(out, CHECK_LABEL_MAX, "%.*s", CHECK_LABEL_MAX - 1, text);
     return out;
 }
 

@@ -122,12 +122,12 @@ char *check_tag(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX]);
 bool check_statuses_contain(const char *set, unsigned status);
 /* Returns the length of the "user:password@" at the start of a URL's authority, or 0 if there is none. */
 size_t check_userinfo_len(const char *authority);
-/* Renders the part of a possibly invalid URL that cannot contain a password, query or fragment. Returns `out`. */
+/* Renders the part of a possibly invalid URL that cannot contain a password, path or query. Returns `out`. */
 char *check_printable_url(const char *url, char out[CHECK_LABEL_MAX]);
 /* Renders a spec with "*" for its URL's credentials, query and fragment, each header and the body. The result is never
  * longer than the original, so clients can parse it within the same limits. Returns `out`. */
 char *check_redact(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX]);
-/* Renders the start of the redacted spec for logs, alerts and errors. */
+/* Renders the start of the redacted spec for logs, alerts and errors, with "*" for its URL's path too. */
 char *check_label(const struct check_spec *s, char out[CHECK_LABEL_MAX]);
 
 /* Returns whether an instance at this address and port needs no port check beside `s`: that is a health check that

@@ -124,6 +124,25 @@ def test_localhost_means_the_agents_host_and_secrets_stay_there(server, start_ag
     target.shutdown()
 
 
+def test_logs_and_alerts_name_a_check_without_its_path(server, start_agent, files):
+    s = server()
+    with ScriptedTarget() as target:
+        url = f"http://127.0.0.1:{target.port}"
+        check = {"http": f"{url}/500/hunter2", "interval": "100ms", "status": "passing"}
+        put(files, "web.json", {**WEB, "checks": [check]})
+        put(files, "typo.json", {**WEB, "name": "typo", "checks": [{**check, "http": "http://127.0.0.1:o/hunter2"}]})
+        put(files, "scheme.json", {**WEB, "name": "scheme", "checks": [{**check, "http": "localhost/a@hunter2"}]})
+        agent = start_agent(s)
+        s.call("REGISTER", "api", "127.0.0.1", 80, "CHECK", f"{check['http']} interval=100ms initial=passing")
+        agent.wait_log(f'check="{url}/* initial=passing" status=critical')
+        wait_until(lambda: s.cli("alerts", check=False).stdout.count(f"{url}/*") >= 2, what="both alerts")
+        assert {request.path for request in target.requests} == {"/500/hunter2"}
+    assert "typo.json" in agent.log() and "scheme.json" in agent.log()
+    for text in agent.log(), s.log(), s.cli("events").stdout, s.cli("alerts", "--json", check=False).stdout:
+        assert "hunter2" not in text
+    assert check["http"] in s.cli("ls", "api", "--json").stdout
+
+
 def test_checks_may_differ_only_in_what_the_server_does_not_see(server, start_agent, files):
     s = server()
     target = ScriptedTarget()

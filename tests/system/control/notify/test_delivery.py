@@ -386,9 +386,10 @@ def test_alerts_omit_check_secrets_and_response_bodies(server, tmp_path):
         sections = [f"type = webhook\nformat = {f}\nurl = http://127.0.0.1:{hook.port}/{f}\npassword_file = {password}"
                     for f in formats] + [f"type = mail\nserver = 127.0.0.1:{mailbox.port}\nto = ops@example.com"]
         s = server(config="".join(f"[notify n{n}]\n{text}\ngroup_wait = 0\n" for n, text in enumerate(sections)))
-        s.call("REGISTER", "web", "127.0.0.1", target.port, "CHECK", "http://u:hunter1@127.0.0.1/?key=hunter2 "
+        s.call("REGISTER", "web", "127.0.0.1", target.port, "CHECK", "http://u:hunter1@127.0.0.1/hunter5?k=hunter2 "
                "method=POST header=X-Key:hunter3 body=hunter4 expect=204 interval=1h timeout=20s initial=passing")
         wait_until(lambda: mailbox.mails and {r[1].split("/")[1] for r in hook.requests} == set(formats))
         assert "you sent" in str(s.call("LIST", "web"))
         for text in mailbox.mails[0][2].replace("=\r\n", ""), *(r[3].decode() for r in hook.requests):
             assert "HTTP 200" in text and "hunter" not in text and "you sent" not in text
+        assert "hunter" not in s.log()
