@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
+#include <unistd.h>
 
 #include "base/io/backoff.h"
 #include "cli/input/suggest.h"
@@ -207,6 +209,17 @@ void cli_connect_as_operator(struct cli *cli)
     if (reply_is_error(&reply, "NOPERM"))
         cli->client = on_socket;
     reply_fini(&reply);
+}
+
+bool cli_confirm(void)
+{
+    char answer[8] = "";
+    fputs("Continue? [y/N] ", stderr);
+    clearerr(stdin); /* The user may have typed a file there. */
+    bool has_answer = fgets(answer, sizeof(answer), stdin) != NULL;
+    if (!has_answer || !isatty(STDIN_FILENO))
+        fputc('\n', stderr);
+    return strcasecmp(answer, "y\n") == 0 || strcasecmp(answer, "yes\n") == 0;
 }
 
 int cli_print_reply(const struct cli *cli, const struct reply *r,

@@ -38,6 +38,9 @@ bool cli_lists_label(const struct reply *map, const char *name, const char *labe
  * socket, where a member of its group can succeed. */
 void cli_connect_as_operator(struct cli *cli);
 
+/* Asks on stderr whether to continue, and returns whether the answer on stdin is yes. */
+bool cli_confirm(void);
+
 /* Prints a reply as one line of JSON with --json, and otherwise as the text that `write_text` appends. */
 int cli_print_reply(const struct cli *cli, const struct reply *r,
                     void (*write_text)(const struct reply *r, struct buf *out));

@@ -66,7 +66,7 @@ oldest_with_virtual_address() {
     eventually prints '^backend$' on d timeout 5 busybox wget -qO- http://virtual.api.service.local/srv/index.html
     succeeds prints 'has the rules' on d rollcall doctor --timeout 200ms virtual.api
     fails prints 'failed' on d journalctl -u rollcall-virtual
-    succeeds on a sh -c 'rollcall deregister api remote && rollcall config apply /srv/shared.conf'
+    succeeds on a sh -c 'rollcall deregister api remote && rollcall config apply --force /srv/shared.conf'
     eventually on d sh -c '! nft list ruleset | grep 10.0.0.6'
     succeeds on app2 systemctl stop api
 }

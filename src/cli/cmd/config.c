@@ -19,7 +19,7 @@ enum { KEY_DRY_RUN = 1, KEY_FORCE, KEY_SOURCES };
 
 const struct arg_row config_options[] = {
     {KEY_DRY_RUN, 'n', "dry-run", NULL, "apply: validate the file and print the changes, but publish nothing"},
-    {KEY_FORCE, 0, "force", NULL, "apply: accept anonymous rights to write, or a file without settings"},
+    {KEY_FORCE, 0, "force", NULL, "apply: remove sections, or accept anonymous rights to write"},
     {KEY_SOURCES, 0, "sources", NULL, "show: list the values in effect on the server, and where each is set"},
     {0, 0, NULL, NULL, NULL},
 };
@@ -277,6 +277,42 @@ static int publish(struct cli *cli, const char *const file[2], bool is_forced, c
     return status;
 }
 
+/* Fails if the settings are no longer those of `diff`, because the user may have taken minutes to answer. */
+static int check_unchanged(struct cli *cli, const struct reply *diff)
+{
+    struct reply state;
+    int status = cli_request(cli, (const char *const[]){"SHARED"}, 1, REPLY_LIST, &state);
+    if (status != CLI_OK)
+        return status;
+    if (reply_field_number(&state, "version", 0) > reply_field_number(diff, "version", 0))
+        status = cli_fail(CLI_REFUSED, "nothing has changed, because another client has just published settings");
+    reply_fini(&state);
+    return status;
+}
+
+/* Returns CLI_OK if the changes remove no section, or if the user agrees. The server keeps no copy of what is lost. */
+static int confirm_removals(struct cli *cli, const char *path, const struct reply *diff)
+{
+    const struct reply *changes = reply_field_list(diff, "changes");
+    struct buf sections = {0};
+    for (size_t i = 0; i < changes->n; i++) {
+        const struct reply *c = &changes->items[i];
+        if (reply_field_text(c, "key", NULL) != NULL || reply_field_text(c, "new", NULL) != NULL)
+            continue;
+        buf_puts(&sections, "\n  [");
+        screen_text(&sections, reply_field_text(c, "section", "?"));
+        buf_putc(&sections, ']');
+    }
+    if (sections.len == 0)
+        return CLI_OK;
+    fprintf(stderr, "rollcall: applying %s removes the sections that it lacks:%s\n", path, buf_cstr(&sections));
+    buf_fini(&sections);
+    if (isatty(STDIN_FILENO) && cli_confirm())
+        return check_unchanged(cli, diff);
+    return cli_fail(CLI_REFUSED, "nothing has changed; to keep them, edit the output of `rollcall config show`, and to "
+                                 "remove them, use --force");
+}
+
 /* Prints how the file differs from the shared settings, and publishes it unless this is a dry run. */
 static int apply_text(struct cli *cli, const char *path, const char *text, const struct flags *flags)
 {
@@ -288,7 +324,9 @@ static int apply_text(struct cli *cli, const char *path, const char *text, const
         return status;
     if (flags->is_dry_run)
         status = print_diff(cli, &diff);
-    else
+    else if (!flags->is_forced)
+        status = confirm_removals(cli, path, &diff);
+    if (status == CLI_OK && !flags->is_dry_run)
         status = publish(cli, file, flags->is_forced, &diff);
     reply_fini(&diff);
     return status;

@@ -2,7 +2,6 @@
  * server gets only its hash. The request can therefore be repeated until its outcome is known. */
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 #include <unistd.h>
 
 #include "base/array.h"
@@ -31,14 +30,7 @@ struct creation {
 
 int token_confirm(const struct token_args *args)
 {
-    char answer[8] = "";
-    if (args->is_confirmed)
-        return CLI_OK;
-    fputs("Continue? [y/N] ", stderr);
-    bool has_answer = fgets(answer, sizeof(answer), stdin) != NULL;
-    if (!has_answer || !isatty(STDIN_FILENO))
-        fputc('\n', stderr);
-    if (strcasecmp(answer, "y\n") == 0 || strcasecmp(answer, "yes\n") == 0)
+    if (args->is_confirmed || cli_confirm())
         return CLI_OK;
     return cli_fail(CLI_REFUSED, "nothing has changed; --yes skips this question");
 }

@@ -377,7 +377,8 @@ static void write_section_changes(struct writer *w, const struct ini_section *ol
     ini_heading_text(s, heading);
     if (s->name != NULL && old == NULL)
         write_change(w, heading, NULL, NULL, "");
-    if (s->name != NULL && next == NULL)
+    bool is_in_next = next != NULL && next->origin.label != NULL; /* Every file has all unnamed sections. */
+    if (old != NULL && is_significant(old) && !is_in_next)
         write_change(w, heading, NULL, "", NULL);
     for (size_t i = 0; i < s->section->n_rows; i++) {
         const struct option *row = &s->section->rows[i];

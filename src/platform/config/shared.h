@@ -56,7 +56,7 @@ enum shared_form {
 /* Appends the settings as INI text, with each section's keys in the order of its table. */
 void shared_write(const struct ini_file *shared, enum shared_form form, struct buf *out);
 /* Writes an array "changes" of {section, key, old, new}, with secrets redacted. A value that is not set is null. A
- * section that appears or disappears has an entry whose key is null. `old` may be NULL. */
+ * named section that appears, and any that disappears, has an entry whose key is null. `old` may be NULL. */
 void shared_write_changes(struct writer *w, const struct ini_file *old, const struct ini_file *next);
 /* Writes an array "options" of {section, key, value, source, author, overrides}, with secrets redacted: each shareable
  * option that `c` sets, the place that sets it, the token that has published it, and the place of a different local

@@ -42,5 +42,5 @@ def test_shared_settings_can_keep_and_drop_the_option(server):
     wait_until(lambda: s.query(s.name("web")).answer[0].ttl == 7)
     assert "shared settings" in warnings(s)[0]
     assert "protect_time" in s.cli("config", "show").stdout
-    s.cli("config", "apply", s.write("shared.conf", "[service web]\nttl = 7s\n"))
+    s.cli("config", "apply", "--force", s.write("shared.conf", "[service web]\nttl = 7s\n"))
     assert "protect" not in s.cli("config", "show").stdout

@@ -92,7 +92,7 @@ def test_shared_settings_are_restored_with_their_secrets(server, tmp_path):
     assert new.cli("restore", path).stdout.endswith("shared settings: restored\n")
     assert json.loads(new.cli("backup", "-").stdout)["settings"] == json.loads(path.read_text())["settings"]
     assert "hunter3" in path.read_text() and "shared settings" not in new.cli("restore", path).stdout
-    new.cli("config", "apply", private_file(tmp_path / "shared.conf", "[service web]\nttl = 8s\n"))
+    new.cli("config", "apply", "--force", private_file(tmp_path / "shared.conf", "[service web]\nttl = 8s\n"))
     assert "shared settings: not restored" in new.cli("restore", "--deregistered", path).stdout
     assert "8s" in new.cli("config", "show").stdout
 
