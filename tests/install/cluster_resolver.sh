@@ -180,7 +180,7 @@ part_single() {
     succeeds resolves_at_once own.service.local 10.0.0.4
     succeeds on d systemctl start rollcalld
     succeeds on d sh -c "touch /etc/rollcall/tokens; $apt purge rollcall-server"
-    printed '/etc/rollcall/tokens was not deleted'
+    printed 'rm -r .*/etc/rollcall/tokens'
     has_own_resolver $gateway
 
     heading "a host that has not joined"
