@@ -26,6 +26,7 @@ libdaemon_a_SOURCES = \
 	src/daemon/shared.c \
 	src/daemon/shared.h \
 	src/daemon/shared_copy.c \
+	src/daemon/shared_history.c \
 	src/daemon/storage.c \
 	src/daemon/tokens.c \
 	src/daemon/upgrade/handover.c \

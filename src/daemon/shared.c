@@ -328,14 +328,16 @@ static void write_stored_form(const struct ini_file *ini, struct shared_version 
 }
 
 /* Writes the stored form of the proposal to s->shared.prepared. It keeps the version if nothing changes. */
-static int format_proposal(struct server *s, const struct proposal *p, struct err *e)
+static int format_proposal(struct server *s, const struct proposal *p, const struct shared_request *q, struct err *e)
 {
     struct buf *out = &s->shared.prepared;
     write_stored_form(p->ini, p->version, out);
+    buf_puts(out, shared_history(p->published));
     if (p->published == NULL || strcmp(buf_cstr(out), p->published->text) != 0) {
         const struct shared_version next = {.number = p->version.number + 1,
                                             .time_us = MAX(s->time->wall_us, p->version.time_us + 1)};
         write_stored_form(p->ini, next, out);
+        shared_history_write(p->published, &q->layer, p->ini, next.number, out);
     }
     if (out->len > SETTING_VALUE_MAX)
         return err_set(e, ERR_LIMIT, "the shared settings are too large: %zu bytes without comments, at most %d",
@@ -361,6 +363,8 @@ static int propose(struct server *s, const struct shared_request *q, struct prop
         rc = err_set(e, ERR_BADARG, "%s has no settings; use --force to remove all shared settings", q->layer.label);
     if (rc == 0)
         rc = shared_keep_secrets(p->ini, ini_of(p->published), e);
+    if (rc == 0 && !q->is_forced)
+        rc = shared_history_check(p->published, &q->layer, p->ini, e);
     if (rc == 0)
         shared_set_authors(p->ini, ini_of(p->published), q->token);
     if (rc == 0)
@@ -368,7 +372,7 @@ static int propose(struct server *s, const struct shared_request *q, struct prop
     if (rc == 0)
         rc = try_load(s, p, q, e);
     if (rc == 0)
-        rc = format_proposal(s, p, e);
+        rc = format_proposal(s, p, q, e);
     return rc;
 }
 

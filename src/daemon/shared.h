@@ -55,4 +55,15 @@ struct shared_text *shared_copy_load(struct config_source *src);
 /* Replaces the copy. Logs a failure. */
 void shared_copy_save(const struct config *c, const struct shared_text *shared);
 
+/* ── shared_history.c: `next` is what the client's `file` contains, and `published` may be NULL. ── */
+
+/* Returns the end of the text, from the first line of its history. */
+const char *shared_history(const struct shared_text *t);
+/* Returns ERR_BADARG if the file is a copy that would undo a change which it has not seen. */
+int shared_history_check(const struct shared_text *published, const struct config_layer *file,
+                         const struct ini_file *next, struct err *e) MUST_CHECK;
+/* Appends the history to the stored form of a new version in `out`. Omits the oldest part if there is no room. */
+void shared_history_write(const struct shared_text *published, const struct config_layer *file,
+                          const struct ini_file *next, uint64_t version, struct buf *out);
+
 #endif

@@ -59,7 +59,7 @@ struct command_tasks {
 struct shared_request {
     struct config_layer layer;
     const char *token; /* The name of the client's token, or NULL if it has presented none. */
-    bool is_forced;    /* They may let clients without a token write. */
+    bool is_forced;    /* They may let clients without a token write, be empty, or undo newer changes. */
 };
 
 /* The daemon's side of SHARED. Each function returns 0, or an error without having written anything. */

@@ -2,15 +2,19 @@
  *
  * `apply` asks for the changes first, then publishes the file, and then asks each node whether it has taken the new
  * version. The server does all parsing, validation and redaction. */
+#include <inttypes.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
 #include "cli/cmd/config_file.h"
+#include "model/registry/setting/shared_config.h"
+#include "platform/config/shared.h"
 
 #define NODE_TIMEOUT_MS 2000 /* for each request to another node */
 #define POLL_US         20000
@@ -19,7 +23,7 @@ enum { KEY_DRY_RUN = 1, KEY_FORCE, KEY_SOURCES };
 
 const struct arg_row config_options[] = {
     {KEY_DRY_RUN, 'n', "dry-run", NULL, "apply: validate the file and print the changes, but publish nothing"},
-    {KEY_FORCE, 0, "force", NULL, "apply: remove sections, or accept anonymous rights to write"},
+    {KEY_FORCE, 0, "force", NULL, "apply: remove sections, undo others' changes, or let anonymous clients write"},
     {KEY_SOURCES, 0, "sources", NULL, "show: list the values in effect on the server, and where each is set"},
     {0, 0, NULL, NULL, NULL},
 };
@@ -49,6 +53,17 @@ static void print_notes(const struct reply *state)
         fprintf(stderr, "there are no shared settings; publish them with `rollcall config apply FILE`\n");
 }
 
+/* Appends the settings, with a version line by which the server tells this copy from others. */
+static void write_copy(const struct reply *state, struct buf *out)
+{
+    const char *text = reply_field_text(state, "text", "");
+    uint32_t id = (uint32_t)hash_mix(clock_wall_us() ^ HASH_C1, (uint64_t)getpid() ^ HASH_C2);
+    buf_printf(out, SHARED_CONFIG_HEADER "%lld " SHARED_COPY " %08" PRIx32 "\n",
+               (long long)reply_field_number(state, "version", 0), id);
+    text += strcspn(text, "\n");
+    buf_puts(out, *text != '\0' ? text + 1 : text);
+}
+
 static int show(struct cli *cli, const struct flags *flags)
 {
     struct reply state;
@@ -61,7 +76,7 @@ static int show(struct cli *cli, const struct flags *flags)
     else if (flags->shows_sources)
         write_sources(reply_field_list(&state, "options"), &out);
     else
-        buf_puts(&out, reply_field_text(&state, "text", ""));
+        write_copy(&state, &out);
     status = cli_print(&out);
     if (!cli->is_json)
         print_notes(&state);

@@ -14,6 +14,7 @@
 
 #include "base/io/file.h"
 #include "base/text/ascii.h"
+#include "model/registry/setting/shared_config.h"
 #include "platform/config/shared.h"
 
 #define TEXT_MAX (192 * 1024) /* fits in a request */
@@ -83,6 +84,8 @@ static bool is_notifier_heading(const char *line)
 /* Appends one line, which has no indentation and no line ending. */
 static int append_line(struct file_filter *r, char *line, struct err *e)
 {
+    if (ascii_has_prefix(line, SHARED_CONFIG_HEADER))
+        buf_puts(r->out, line);
     if (line[0] == '#' || line[0] == ';')
         return 0;
     if (line[0] == '[')

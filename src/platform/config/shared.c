@@ -359,44 +359,50 @@ void shared_write(const struct ini_file *shared, enum shared_form form, struct b
             section_write(s, form, &author, out);
 }
 
-static void write_change(struct writer *w, const char *heading, const char *key, const char *old, const char *next)
-{
-    writer_open_map(w, NULL);
-    writer_text(w, "section", heading);
-    writer_text(w, "key", key);
-    writer_text(w, "old", old);
-    writer_text(w, "new", next);
-    writer_close_map(w);
-}
-
-/* Writes the changes between two states of a section, of which one may be NULL. */
-static void write_section_changes(struct writer *w, const struct ini_section *old, const struct ini_section *next)
+/* Visits the changes between two states of a section, of which one may be NULL. */
+static void section_each_change(const struct ini_section *old, const struct ini_section *next, shared_change_fn *visit,
+                                void *arg)
 {
     char heading[ERR_TEXT_MAX], old_scratch[OPTION_REDACTED_MAX], new_scratch[OPTION_REDACTED_MAX];
     const struct ini_section *s = next != NULL ? next : old;
     ini_heading_text(s, heading);
     if (s->name != NULL && old == NULL)
-        write_change(w, heading, NULL, NULL, "");
+        visit(arg, &(struct shared_change){.section = heading, .next = ""});
     bool is_in_next = next != NULL && next->origin.label != NULL; /* Every file has all unnamed sections. */
     if (old != NULL && is_significant(old) && !is_in_next)
-        write_change(w, heading, NULL, "", NULL);
+        visit(arg, &(struct shared_change){.section = heading, .old = ""});
     for (size_t i = 0; i < s->section->n_rows; i++) {
         const struct option *row = &s->section->rows[i];
         if (!cstr_equal(value_at(old, i), value_at(next, i)))
-            write_change(w, heading, row->key, redact(row, value_at(old, i), old_scratch),
-                         redact(row, value_at(next, i), new_scratch));
+            visit(arg, &(struct shared_change){heading, row->key, redact(row, value_at(old, i), old_scratch),
+                                               redact(row, value_at(next, i), new_scratch)});
     }
+}
+
+void shared_each_change(const struct ini_file *old, const struct ini_file *next, shared_change_fn *visit, void *arg)
+{
+    for (const struct ini_section *s = next->first; s != NULL; s = s->next)
+        section_each_change(counterpart(old, s), s, visit, arg);
+    if (old != NULL)
+        for (const struct ini_section *s = old->first; s != NULL; s = s->next)
+            if (counterpart(next, s) == NULL)
+                section_each_change(s, NULL, visit, arg);
+}
+
+static void write_change(void *w, const struct shared_change *change)
+{
+    writer_open_map(w, NULL);
+    writer_text(w, "section", change->section);
+    writer_text(w, "key", change->key);
+    writer_text(w, "old", change->old);
+    writer_text(w, "new", change->next);
+    writer_close_map(w);
 }
 
 void shared_write_changes(struct writer *w, const struct ini_file *old, const struct ini_file *next)
 {
     writer_open_array(w, "changes");
-    for (const struct ini_section *s = next->first; s != NULL; s = s->next)
-        write_section_changes(w, counterpart(old, s), s);
-    if (old != NULL)
-        for (const struct ini_section *s = old->first; s != NULL; s = s->next)
-            if (counterpart(next, s) == NULL)
-                write_section_changes(w, s, NULL);
+    shared_each_change(old, next, write_change, w);
     writer_close_array(w);
 }
 

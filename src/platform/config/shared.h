@@ -14,6 +14,7 @@
 
 #define SHARED_LABEL          "shared settings" /* the name of the published text in messages */
 #define SHARED_REDACTED       "<redacted>"
+#define SHARED_COPY           "copy" /* precedes the ID of a copy, in the version line of `rollcall config show` */
 #define SHARED_CONTENT_PREFIX "hex:"
 #define SHARED_CONTENT_MAX    512 /* bytes of a secret */
 
@@ -55,8 +56,16 @@ enum shared_form {
 };
 /* Appends the settings as INI text, with each section's keys in the order of its table. */
 void shared_write(const struct ini_file *shared, enum shared_form form, struct buf *out);
-/* Writes an array "changes" of {section, key, old, new}, with secrets redacted. A value that is not set is null. A
- * named section that appears, and any that disappears, has an entry whose key is null. `old` may be NULL. */
+
+/* A change of an option, with secrets redacted. A value that is not set is NULL. A named section that appears, and any
+ * that disappears, also has a change whose key is NULL. */
+struct shared_change {
+    const char *section, *key, *old, *next;
+};
+typedef void shared_change_fn(void *arg, const struct shared_change *change);
+/* `old` may be NULL. */
+void shared_each_change(const struct ini_file *old, const struct ini_file *next, shared_change_fn *visit, void *arg);
+/* Writes these changes as an array "changes" of {section, key, old, new}. */
 void shared_write_changes(struct writer *w, const struct ini_file *old, const struct ini_file *next);
 /* Writes an array "options" of {section, key, value, source, author, overrides}, with secrets redacted: each shareable
  * option that `c` sets, the place that sets it, the token that has published it, and the place of a different local

@@ -306,14 +306,15 @@ def test_lost_store_gets_the_settings_back(server, tmp_path, local):
                options=SQLITE | {"access.tokens": tmp_path / "tokens"})
     token = ("--token-file", private(s, "token", "0123456789abcdef0123\n"))
     apply(s, "[access]\nanonymous = read=*\n[dns]\nttl = 2\n", *token)
-    published = s.cli("config", "show", *token).stdout
+    published = s.cli("config", "show", "--json", *token).stdout
     s.stop()
     for path in glob.glob(s.path("registry.db*")):
         os.unlink(path)
     s.write("rollcalld.conf", "[access]\nanonymous = write=*\n" + local)
     s.restart()
     assert s.cli("register", "web", "10.0.0.1", 80, check=False).returncode == 1
-    wait_until(lambda: s.cli("config", "show", *token).stdout == published)
+    text = json.loads(published)["text"]
+    wait_until(lambda: json.loads(s.cli("config", "show", "--json", *token).stdout)["text"] == text)
     assert s.log().count("event=shared_settings_lost") == 1
 
 
