@@ -8,6 +8,7 @@
 
 #include "base/hash.h"
 #include "base/io/clock.h"
+#include "base/io/file.h"
 #include "base/minmax.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
@@ -68,6 +69,10 @@ static int show(struct cli *cli, const struct flags *flags)
 {
     struct reply state;
     struct buf out = {0};
+    struct err e;
+    /* The guides add webhook URLs to this file. It has none yet, so a failure does not end the command. */
+    if (!cli->is_json && !flags->shows_sources && file_protect_stdout(&e) != 0)
+        cli_fail(CLI_OK, "warning: %s", e.text);
     int status = cli_request(cli, (const char *const[]){"SHARED"}, 1, REPLY_LIST, &state);
     if (status != CLI_OK)
         return status;

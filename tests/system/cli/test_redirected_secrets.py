@@ -25,6 +25,7 @@ COMMANDS = {
     "token as JSON": lambda s: client(s, "token", "create", "ops", "admin", "--yes", "--json"),
     "token in a file": lambda s: client(s, "token", "create", "ops", "admin", "--file", s.path("tokens")),
     "backup": lambda s: client(s, "backup", "-"),
+    "shared settings": lambda s: client(s, "config", "show"),
     "configuration": lambda s: [s.program, "--show-config", "-c", s.path("rollcalld.conf")],
 }
 
