@@ -10,8 +10,7 @@
 
 #define AT(field) .offset = offsetof(struct config_forward, field)
 
-#define LOCAL_RESOLVER_DOMAIN     "\21rollcall-resolver\7invalid" /* see cli/setup/local_resolver.sh */
-#define LOCAL_RESOLVER_TIMEOUT_MS 7000 /* A name server's turn then outlasts the 5 s that the C library gives it. */
+#define LOCAL_RESOLVER_DOMAIN "\21rollcall-resolver\7invalid" /* see cli/setup/local_resolver.sh */
 
 /* Stores the path of a resolv.conf file as the upstream. Returns ERR_BADARG if it is too long. */
 static int file_parse(const char *text, struct config_upstream *out, struct err *e)
@@ -194,8 +193,6 @@ static void detect_local_resolver(const struct ini_section *s, const struct conf
     struct config_forward *f = s->values;
     f->is_local_resolver = strcmp((const char *)c->dns.domains[0].wire, LOCAL_RESOLVER_DOMAIN) == 0;
     f->is_cache_set = ini_value(s, "cache") != NULL;
-    if (f->is_local_resolver && ini_value(s, "timeout") == NULL)
-        f->timeout_ms = LOCAL_RESOLVER_TIMEOUT_MS;
 }
 
 /* Checks [forward] after all sections have been read, and resolves the failover lists that refer to them. Does nothing
@@ -262,10 +259,10 @@ static const struct option options[] = {
      .help =
          "Client networks that may use forwarding. Other clients receive REFUSED for external names, because an open "
          "resolver can be abused for attacks. The keyword local means this host and its directly connected networks."},
-    {"forward", "timeout", &option_duration, AT(timeout_ms), .value = "4s", .min = 100 * MS, .max = 60 * SECOND,
+    {"forward", "timeout", &option_duration, AT(timeout_ms), .value = "7s", .min = 100 * MS, .max = 60 * SECOND,
      .help = "Total time allowed for a forwarded query, including all retries. "
              "After this time the client receives SERVFAIL. If the upstreams are used in order, the first gets up to "
-             "three quarters of it."},
+             "three quarters of it, which by default outlasts the 5 seconds that glibc gives a name server."},
     {"forward", "tries", &option_count, AT(tries), .value = "4", .min = 1, .max = 8,
      .help = "Maximum number of attempts for a forwarded query within the timeout. Each retry goes to the next "
              "upstream, returning to the first after the last. If the upstreams are used in order, an attempt sends "

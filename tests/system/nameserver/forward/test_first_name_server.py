@@ -38,6 +38,12 @@ class Site:
         server(dev=False, config="", dns="127.0.0.1:53", through=self.host.wrapper, options={"server.workers": 1})
         (self.directory / "resolv.conf").write_text("nameserver 127.0.0.1\n")
 
+    def start(self, forwarder, server):
+        if forwarder == "resolver":
+            self.start_resolver()
+        else:
+            self.start_server(server)
+
     def look_up(self, name):
         """Returns the first address that glibc finds, or ""."""
         return self.host.output("getent", "-A", "ahostsv4", name).split(" ")[0]
@@ -51,10 +57,7 @@ def site(tmp_path):
 
 @pytest.mark.parametrize("forwarder", ["resolver", "server"])
 def test_internal_names_return_with_the_name_server(site, server, forwarder):
-    if forwarder == "resolver":
-        site.start_resolver()
-    else:
-        site.start_server(server)
+    site.start(forwarder, server)
     site.first.handler, site.spare.handler = drop, failed("NXDOMAIN")
     for n in range(3):
         assert site.look_up(f"during{n}.example.com.") == ""
@@ -63,18 +66,36 @@ def test_internal_names_return_with_the_name_server(site, server, forwarder):
     assert [site.look_up(f"after{n}.example.com.") for n in range(3)] == [ADDRESS] * 3
 
 
-@pytest.mark.parametrize("delay_s", [1.3, pytest.param(4.4, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("forwarder, delay_s", [("resolver", 1.3), ("server", 4),
+                                                pytest.param("resolver", 4.4, marks=pytest.mark.soak)])
 @pytest.mark.parametrize("handler, expected", [(found, ADDRESS), (failed("NXDOMAIN"), "")], ids=["split", "blocked"])
-def test_response_of_a_slow_name_server_counts(site, delay_s, handler, expected):
+def test_response_of_a_slow_name_server_counts(site, server, forwarder, delay_s, handler, expected):
     def respond(query):
         if site.first.names().count(NAME) == 1:  # The copies wait in the socket meanwhile.
             time.sleep(delay_s)
         return handler(query)
 
-    site.start_resolver()
+    site.start(forwarder, server)
     site.first.handler = respond
     assert site.look_up(NAME) == expected
     assert NAME not in site.spare.names()
+
+
+def test_dead_first_name_server_delays_only_the_first_lookups(site, server):
+    site.start_server(server)
+    site.first.handler = drop
+    assert [site.look_up(f"early{n}.example.com.") for n in range(3)] == [PUBLIC_ADDRESS] * 3
+    # A client that asks once, and gives up before a full turn has passed.
+    (site.directory / "resolv.conf").write_text("nameserver 127.0.0.1\noptions attempts:1 timeout:3\n")
+    assert site.look_up(NAME) == PUBLIC_ADDRESS
+    assert site.first.names().count(NAME) == 1
+
+
+def test_closed_port_of_the_first_name_server_needs_no_patience(site, server):
+    (site.directory / "resolv.conf").write_text(f"nameserver {NETWORK}55\nnameserver {SPARE}\n")
+    server(dev=False, config="", dns="127.0.0.1:53", through=site.host.wrapper)
+    (site.directory / "resolv.conf").write_text("nameserver 127.0.0.1\noptions attempts:1 timeout:3\n")
+    assert site.look_up(NAME) == PUBLIC_ADDRESS
 
 
 def test_order_of_addresses_is_unchanged(site):

@@ -19,7 +19,7 @@ static void forward_options_match_the_specification(void **state)
         {"remote_domain", "", NULL, NULL, NULL, ".", "service.local", NULL, RELOADS},
         {"live", "no", NULL, NULL, NULL, "maybe", "yes", NULL, RELOADS},
         {"allow", "local", NULL, "0.0.0.0/0", "local, ::1/128", "", "all", "10.0.0.0/8", RELOADS},
-        {"timeout", "4s", NULL, "100ms", "60s", "99ms", "61s", "1s", RELOADS},
+        {"timeout", "7s", NULL, "100ms", "60s", "99ms", "61s", "1s", RELOADS},
         {"tries", "4", NULL, "1", "8", "0", "9", "2", RELOADS},
         {"random_case", "no", NULL, "yes", "0", "", "maybe", "yes", RELOADS},
         {"cache", "8m", NULL, "0", "1g", "-1", "1025m", "1m", RELOADS},
@@ -56,21 +56,6 @@ static void upstreams_are_addresses_hosts_or_files(void **state)
     config_reject("[forward]\nallow =\n",
                   "t.conf:2: [forward] allow: at least one network is required, such as local; to "
                   "disable forwarding, set upstreams = no");
-}
-
-static uint32_t timeout_ms_of(const char *text)
-{
-    struct config *c = config_accept(text);
-    uint32_t timeout_ms = forward_config(c)->timeout_ms;
-    config_free(c);
-    return timeout_ms;
-}
-
-static void the_local_resolver_waits_longer_unless_its_timeout_is_set(void **state)
-{
-    assert_int_equal(timeout_ms_of("[dns]\ndomain = rollcall-resolver.invalid\n"), 7000);
-    assert_int_equal(timeout_ms_of("[dns]\ndomain = rollcall-resolver.invalid\n[forward]\ntimeout = 4s\n"), 4000);
-    assert_int_equal(timeout_ms_of("[dns]\ndomain = other.invalid\n"), 4000);
 }
 
 static void domain_sections_are_validated(void **state)
@@ -174,7 +159,6 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(forward_options_match_the_specification),
         cmocka_unit_test(upstreams_are_addresses_hosts_or_files),
-        cmocka_unit_test(the_local_resolver_waits_longer_unless_its_timeout_is_set),
         cmocka_unit_test(domain_sections_are_validated),
         cmocka_unit_test(failover_refers_to_cluster_sections),
         cmocka_unit_test(upstream_needs_a_port_and_a_limited_length),
