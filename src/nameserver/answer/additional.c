@@ -32,7 +32,7 @@ static bool put_family(struct response *resp, struct selection *sel, uint16_t ty
      * queries skip instances. */
     struct template_entry start = {.position = 0};
     if (!node_is_static(sel->node))
-        start.position = (uint32_t)rng_u64(&resp->reader->rng) >> 1; /* Halved to stay below template_set.wrap. */
+        start.position = rotation_start((uint16_t)rng_u64(&resp->reader->rng));
     if (sel->tmpl == &template_registered) {
         source_set_key(sel, type);
         (void)source_find_entry(resp->reader, sel);

@@ -51,7 +51,7 @@ static uint32_t next_index(const struct response *resp, const struct selection *
         .client = hash_mix(client_hash, (rrset | path->server) ^ key),
         .transaction = transaction,
         .counter = &sel->entry->position,
-        .wrap = set->wrap,
+        .round = set->round,
         .step = set->step,
         .family = set->type == DNS_AAAA,
     };

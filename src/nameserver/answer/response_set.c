@@ -43,7 +43,7 @@ static uint32_t next_rotation(struct answer_reader *r, const struct selection *s
     struct template_entry *entry = sel->entry;
     if (entry == NULL)
         entry = static_entry(r, sel);
-    return rotation_advance(&entry->position, set->wrap);
+    return rotation_advance(&entry->position, set->round);
 }
 
 /* Returns the byte offset of record `i` in the group's ring. */

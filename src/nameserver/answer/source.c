@@ -57,7 +57,7 @@ static void enter_window(struct answer_reader *r, struct template_entry *entry, 
 {
     if (c->window.is_new && !c->window.has_fixed_part) {
         c->window.salt = (uint32_t)rng_u64(&r->rng);
-        entry->position = c->window.salt >> 1; /* Halved to stay below the point at which it wraps. */
+        entry->position = rotation_start((uint16_t)c->window.salt);
     }
     c->window.is_new = false;
     c->tmpl.salt = c->window.salt;

@@ -3,12 +3,15 @@
  * the sum of the weights divided by their GCD and `step` is coprime with W, so W picks match the weights exactly. With
  * equal weights, `step` is 1 (plain round-robin). Otherwise it is close to 0.618 W, which spreads out heavy instances.
  *
+ * Between rounds, k skips as in nameserver/answer/db/rotation.h.
+ *
  * Having no candidate is not a server error; the message reports how many instances are registered. */
 #include "nameserver/publish/private.h"
 
 #include <stdio.h>
 #include <string.h>
 
+#include "nameserver/answer/db/rotation.h"
 #include "nameserver/answer/db/wrr.h"
 
 /* The filters of one PICK request, and totals over the matching instances. */
@@ -158,7 +161,7 @@ static uint64_t pick_slot(struct publisher *p, const struct candidates *c)
     case ORDER_ROTATE:
         break;
     }
-    uint64_t k = c->name->pick++;
+    uint64_t k = rotation_distance(c->name->pick++, rotation_round(slots));
     if (c->are_weights_equal)
         return k % slots;
     return (k % slots) * wrr_step(slots) % slots;

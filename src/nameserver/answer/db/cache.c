@@ -9,6 +9,7 @@
 
 #include "base/counter.h"
 #include "base/xalloc.h"
+#include "nameserver/answer/db/rotation.h"
 
 #define BUCKET_SIZE  (CACHE_WAYS * sizeof(struct template_entry))
 #define BUCKETS_MIN  1024
@@ -86,7 +87,7 @@ struct template_entry *cache_add(struct template_cache *c, uint64_t key, struct 
     if (e == NULL)
         e = cache_bucket(c, key) + random % CACHE_WAYS;
     evict(c, e->cached);
-    *e = (struct template_entry){.tag = cache_tag(key), .position = (uint32_t)(random >> 32)};
+    *e = (struct template_entry){.tag = cache_tag(key), .position = rotation_start((uint16_t)(random >> 32))};
     return e;
 }
 

@@ -1,5 +1,7 @@
-/* Remembers the round-robin position of each recent DNS client, separately in each worker thread. With only one counter
- * per name, two clients that query in turn would each receive every second instance. The table is direct-mapped. A
+/* Round-robin. A rotation advances by one place for each query, in *rounds* of whole cycles. Between rounds it may skip
+ * a place, or a program that uses only every second or third response would never begin at some records.
+ *
+ * Each worker also remembers the position of each recent client of a balanced RRset, in a direct-mapped table. A
  * client that is new, or whose entry was overwritten, starts one large step after the previous new client. Adjacent
  * starts would make clients that fill their connection pools together use nearly the same instances. */
 #ifndef NAMESERVER_ANSWER_DB_ROTATION_H
@@ -11,32 +13,53 @@
 #define ROTATION_CLIENTS 4096 /* A power of two. */
 #define ROTATION_COPIES  2    /* musl sends each query to up to three server addresses. */
 
+#define ROTATION_ROUND_MIN 16 /* A round has at least this many queries. */
+/* The rounds out of 65,536 that end with a skip. The golden ratio keeps in step with no pattern of queries. */
+#define ROTATION_SKIPS 40503
+
 struct rotation_clients {
     struct rotation_client {
         uint32_t tag, position;
     } clients[ROTATION_CLIENTS];
     struct rotation_recent { /* The latest A query and the latest AAAA query. */
         uint64_t transaction, client;
-        uint32_t index, copies_left;
+        uint32_t position, copies_left;
     } recent[2];
 };
 
 struct rotation_query {
     uint64_t client;      /* Hash of the RRset, the client's address and the server address that it queried. */
     uint64_t transaction; /* Identifies the name, the source port and the message ID; 0 if unknown. */
-    uint32_t *counter;    /* The position of the RRset's next new client. */
-    uint32_t wrap, step;  /* See struct template_set. */
+    uint32_t *counter;    /* The RRset's own position, which places its new clients. */
+    uint32_t round, step; /* See struct template_set. */
     uint8_t family;       /* 0 for A, 1 for AAAA. */
 };
 
-/* Returns the rotation index at a position, and advances the position. */
-static inline uint32_t rotation_advance(uint32_t *position, uint32_t wrap)
+/* Returns the length of a round for a cycle of `period` places. */
+static inline uint64_t rotation_round(uint64_t period)
 {
-    uint32_t index = *position;
-    if (index >= wrap)
-        index -= wrap;
-    *position = index + 1;
-    return index;
+    return (ROTATION_ROUND_MIN + period - 1) / period * period;
+}
+
+/* Returns the number of places that a rotation has moved after `count` queries. The first two rounds have no skip
+ * between them. */
+static inline uint64_t rotation_distance(uint32_t count, uint64_t round)
+{
+    return count + (count / round * ROTATION_SKIPS >> 16);
+}
+
+/* Returns the position of a rotation that begins at `index`. A position has that index in its upper half and the number
+ * of queries in the lower, so that the first round is a whole one wherever it begins. */
+static inline uint32_t rotation_start(uint16_t index)
+{
+    return (uint32_t)index << 16;
+}
+
+/* Returns the rotation index at a position, and advances the position. */
+static inline uint32_t rotation_advance(uint32_t *position, uint32_t round)
+{
+    uint32_t now = (*position)++;
+    return (now >> 16) + (uint32_t)rotation_distance((uint16_t)now, round);
 }
 
 /* Returns true if the query is a copy of the latest one that was sent to another server address. */
@@ -56,19 +79,15 @@ static inline uint32_t rotation_next(struct rotation_clients *r, const struct ro
     uint32_t tag = (uint32_t)(q->client >> 32);
     if (rotation_is_copy(recent, q)) {
         recent->copies_left--;
-        *c = (struct rotation_client){tag, recent->index + 1};
-        return recent->index;
+        *c = (struct rotation_client){tag, recent->position};
+        return rotation_advance(&c->position, q->round);
     }
     if (c->tag != tag) { /* A new client. */
-        *c = (struct rotation_client){tag, *q->counter};
-        uint64_t next = (uint64_t)*q->counter + q->step;
-        if (next >= q->wrap)
-            next -= q->wrap;
-        *q->counter = (uint32_t)next;
+        uint64_t start = (uint64_t)rotation_advance(q->counter, q->round) * q->step % q->round;
+        *c = (struct rotation_client){tag, rotation_start((uint16_t)start)};
     }
-    uint32_t index = rotation_advance(&c->position, q->wrap);
-    *recent = (struct rotation_recent){q->transaction, q->client, index, ROTATION_COPIES};
-    return index;
+    *recent = (struct rotation_recent){q->transaction, q->client, c->position, ROTATION_COPIES};
+    return rotation_advance(&c->position, q->round);
 }
 
 #endif

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
+#include "nameserver/answer/db/rotation.h"
 #include "nameserver/answer/db/wrr.h"
 #include "base/minmax.h"
 #include "base/must.h"
@@ -324,7 +325,7 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
         set->n_answers = MIN(source->max_answers, set->n);
     set->shape = shape_of(set, first);
     uint32_t period = first->n_slots > 0 ? first->n_slots : first->n;
-    set->wrap = UINT32_MAX - UINT32_MAX % period;
+    set->round = (uint32_t)rotation_round(period);
 
     if (source->balance_len > 0) {
         set->step = (uint32_t)wrr_step(period);

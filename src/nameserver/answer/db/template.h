@@ -64,7 +64,7 @@ struct template_set {
     uint16_t rr_len;       /* Length of each record in bytes, or 0 if the lengths differ. */
     uint16_t n_groups;     /* Number of priority groups; at least 1. */
     uint32_t n, n_answers; /* Number of records in the RRset, and in one response. */
-    uint32_t wrap;         /* The rotation position wraps at this multiple of the first group's cycle length. */
+    uint32_t round;        /* The rotation_round of the first group's cycle length. */
     uint32_t ttl_s;
     uint32_t groups;  /* Offset of the array of priority groups in the template. */
     uint32_t balance; /* For TEMPLATE_BALANCED, the offset of a balance_set that is followed by an EDE option. */

@@ -37,6 +37,68 @@ def test_weights_are_exact(server, rdtype):
     assert sorted(first_of(s, "web.service.local", rdtype, 80).values()) == [20, 60]
 
 
+def register_weighted(s, weights):
+    """Registers an instance for each weight, whose address and port end with its index plus one."""
+    for n, weight in enumerate(weights, 1):
+        s.call("REGISTER", "web", f"198.51.100.{n},2001:db8::{n}", n, "WEIGHT", weight)
+
+
+def assert_half_shares(firsts, weights):
+    counts = sorted(Counter(firsts).values())
+    assert len(counts) == len(weights)
+    assert all(count * 2 * sum(weights) >= len(firsts) * weight for count, weight in zip(counts, sorted(weights)))
+
+
+@pytest.mark.parametrize("rdtype, weights, stride, options", [
+    ("A", [1, 1], 2, {}), ("AAAA", [1] * 4, 2, {}), ("SRV", [1, 1], 2, {}), ("A", [1] * 3, 3, {}), ("A", [1, 1], 4, {}),
+    ("A", [1, 3], 2, {}), ("SRV", [1, 2], 3, {}), ("A", [1, 1], 2, {"dns.answer": "balanced"}),
+    ("A", [1, 1], 2, {"dns.answer": "one"}), ("A", [1, 1], 2, {"server.workers": 4})])
+def test_a_program_that_resolves_several_times_reaches_every_instance(server, rdtype, weights, stride, options):
+    s = server(options={"server.workers": 1, **options})
+    register_weighted(s, weights)
+    query = dns.message.make_query("web.service.local", rdtype)
+    with socket.socket(type=socket.SOCK_DGRAM) as sock:  # One socket stays with one worker.
+        sock.setblocking(False)
+        firsts = [dns.query.udp(query, "127.0.0.1", 60, s.dns.port, sock=sock).answer[0][0]
+                  for _ in range(20 * sum(weights) * stride)]
+    for offset in range(stride):
+        assert_half_shares(firsts[offset::stride], weights)
+
+
+def test_retries_over_tcp_begin_with_every_instance(server):
+    s = server(options={"server.workers": 1})
+    register_weighted(s, [1] * 32)
+    query = dns.message.make_query("all.web.service.local", "A")
+    results = [dns.query.udp_with_fallback(query, "127.0.0.1", 60, s.dns.port) for _ in range(10 * 32)]
+    assert all(is_tcp for _, is_tcp in results)
+    assert_half_shares([response.answer[0][0] for response, _ in results], [1] * 32)
+
+
+def test_glibc_reaches_each_of_26_addresses(server, lone_host):
+    """glibc repeats the lookup with a larger buffer."""
+    s = server(dns="127.0.0.1:53", options={"server.workers": 1}, through=lone_host.wrapper)
+    for n in range(26):
+        s.call("REGISTER", "web", f"198.51.100.{n + 1}", 80)
+    lines = lone_host.output("getent", "-A", "ahosts", *[s.name("web")] * 260).splitlines()
+    assert_half_shares([line.split()[0] for line in lines if s.name("web") in line], [1] * 26)
+
+
+def test_every_second_pick_reaches_every_instance(server):
+    s = server()
+    register_weighted(s, [1, 1])
+    assert_half_shares([str(s.call("PICK", "web")) for _ in range(80)][::2], [1, 1])
+
+
+@pytest.mark.parametrize("answer", ["auto", "balanced"])
+def test_first_lookups_of_a_name_advance_by_one_place(server, answer):
+    s = server(options={"server.workers": 1, "dns.answer": answer})
+    for service, k in enumerate([2, 3, 4, 5] * 3):
+        for n in range(k):
+            s.call("REGISTER", f"s{service}", f"198.51.100.{n + 1}", 80)
+        firsts = [int(s.query_records(s.name(f"s{service}"))[0].split(".")[-1]) for _ in range(32)]
+        assert {(after - before) % k for before, after in zip(firsts, firsts[1:])} == {1}
+
+
 def test_a_and_aaaa_pairs_rotate_independently(server):
     s = server(options={"server.workers": 1})
     for i in range(2):

@@ -140,7 +140,8 @@ def test_first_response_has_the_healthy_addresses_of_its_targets(daemon, name, r
 def test_additional_addresses_vary_without_disturbing_the_rotation(daemon):
     pairs = [(query(daemon, "front", "MX").additional[0][0].address, resolve(daemon, "ingress")[0]) for _ in range(30)]
     extra, direct = zip(*pairs)
-    assert set(extra) == HEALTHY and direct.count("10.0.0.1") == 15
+    assert set(extra) == HEALTHY
+    assert sum(a == b for a, b in zip(direct, direct[1:])) <= 2  # Only the end of a round may repeat an address.
 
 
 def test_only_missing_in_domain_glue_truncates(daemon):

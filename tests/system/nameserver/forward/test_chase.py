@@ -180,6 +180,11 @@ def test_cached_addresses_rotate_evenly(daemon, name, tcp):
     assert list(first.values()) == [5] * 8
 
 
+def test_every_second_cached_response_begins_with_each_address(daemon):
+    first = collections.Counter([daemon.query_records("four.example.com", "A")[0] for _ in range(160)][::2])
+    assert len(first) == 4 and min(first.values()) >= 10
+
+
 @both_transports
 def test_ancestor_of_a_domain_exists(server, tcp):
     with Upstream(resolver) as u:

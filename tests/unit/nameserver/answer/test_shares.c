@@ -235,10 +235,12 @@ static void assert_shares(struct plan *p, unsigned rounds)
     for (unsigned i = 0; i < expected.n; i++)
         for (enum sorter s = 0; s < SORTERS; s++)
             keys[i][s] = sorter_key(s, &p->client, &expected.addresses[i], p->has_v6);
-    int scope = resolve(&p->query).scope;
+    int scope = 0;
     for (unsigned i = 0; i < rounds * expected.total; i++) {
         p->query.reader = i % 2;
         struct reply r = resolve(&p->query);
+        if (i == 0)
+            scope = r.scope;
         assert_in_range(r.n, 1, p->max_answers);
         assert_int_equal(r.scope, scope);
         first[r.members[0]]++;

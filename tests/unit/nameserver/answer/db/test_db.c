@@ -427,11 +427,11 @@ static void rrsets_are_copied_as_cheaply_as_their_order_allows(void **state)
         const struct template_set *set = template_find(t, cases[i].type);
         if (set->shape != cases[i].shape)
             fail_msg("case %zu has shape %u", i, set->shape);
-        /* The rotation counter wraps at the end of the last cycle that it can count. */
+        /* A round is the smallest number of whole cycles that is long enough. */
         const struct template_group *first = template_groups(t, set);
         uint32_t period = first->n_slots > 0 ? first->n_slots : first->n;
-        assert_int_equal(set->wrap % period, 0);
-        assert_true(set->wrap > UINT32_MAX - period);
+        assert_int_equal(set->round % period, 0);
+        assert_in_range(set->round, ROTATION_ROUND_MIN, ROTATION_ROUND_MIN + period - 1);
         free(t);
     }
     assert_int_equal(heap_live(), before);
