@@ -86,6 +86,8 @@ static const char *describe_health(const struct explanation *x, const struct ins
         return spec_is_from_consul(i->spec) ? SILENT_CONSUL_REASON : SILENT_CLIENT_REASON;
     if (instance_has_lost_address(i, i->spec))
         return LOST_ADDRESS_REASON;
+    if (i->verdict.state == STATE_PASSING && spec_id_is_check_tag(i->spec, i->service->policy.check))
+        return "its ID keeps the name of a check's tag after a failover, so register it under another ID";
 
     const char *limit = host_instances_limit(x->context->host_instances, i);
     if (limit != NULL && i->verdict.state == STATE_PASSING)

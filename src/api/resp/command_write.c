@@ -167,11 +167,13 @@ enum command_outcome command_register(struct command_call *call)
     if (names_external_node(&args.in) && !command_authorize(call, RIGHT_WRITE, NULL))
         return COMMAND_REPLIED;
 
+    bool is_restored = args.in.node != NULL; /* Only a restore states the node, even an empty one. */
     if (publish_spec_new(call->server->publisher, call->argv[1].text, &args.in, &spec, &e) != 0)
         return command_fail_err(call, &e);
     call->event = (struct event){.type = EVENT_REGISTER, .service = call->argv[1].text, .id = spec->id};
     call->event.actor = &call->client->access.actor;
     call->event.u.reg.spec = spec;
+    call->event.u.reg.is_restored = is_restored;
     return COMMAND_EVENT;
 }
 

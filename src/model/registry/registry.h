@@ -96,6 +96,7 @@ struct event {
         struct {
             struct instance_spec *spec; /* borrowed; the registry takes its own reference */
             bool is_imported;           /* Sent by an importer; see spec_is_imported. Any lease is valid. */
+            bool is_restored;           /* From a backup, so its ID may equal the tag of a check. */
             bool no_takeover;           /* ERR_MOVED if the ID has another ServiceID, or another node and endpoint. */
             bool is_id_per_client;      /* For no_takeover, another CLIENT counts like another node. */
             /* The spec that `spec` was derived from (borrowed), or NULL. ERR_NOLEASE if it is no longer current. */

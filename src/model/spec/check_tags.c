@@ -62,6 +62,13 @@ void check_tags_borrow(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d
     list_append(tags, tag);
 }
 
+bool spec_id_is_check_tag(const struct instance_spec *d, const struct check_spec *fallback)
+{
+    if (d->n_checks > 0 && follows_check(d->more->checks, d->n_checks, d->id))
+        return true;
+    return fallback != NULL && follows_check(fallback, 1, d->id);
+}
+
 int spec_verify_tag_checks(const struct instance_spec *d, struct err *e)
 {
     char tag[CHECK_SPEC_TEXT_MAX], other[CHECK_SPEC_TEXT_MAX];

@@ -244,6 +244,8 @@ char *spec_check_tags(const struct instance_spec *d, char out[CHECK_TAGS_SIZE]);
 bool spec_check_tags_are(const struct instance_spec *d, const char *tags);
 /* Returns whether the instance has `tag` from a passing check, as opposed to its registration. */
 bool spec_has_check_tag(const struct instance_spec *d, const char *tag);
+/* Returns whether the ID equals the tag of one of its checks, or of the service's `fallback`, which may be NULL. */
+bool spec_id_is_check_tag(const struct instance_spec *d, const struct check_spec *fallback);
 /* Appends the tag of a passing check to the comma-separated `tags`, unless it has none or `d` has registered that
  * tag. */
 void check_tags_add(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d, const struct check_spec *passing);
