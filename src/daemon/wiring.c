@@ -70,6 +70,7 @@ static int start_hostnet(struct server *s, void *self, const struct module_setti
         .has_run_before = s->has_run_before,
     };
     s->network = self;
+    resolver_set_own_address(s->resolver, s->network->address.text);
     return hostnet_module_start(self, &deps, settings, e);
 }
 

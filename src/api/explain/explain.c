@@ -24,6 +24,10 @@
 #define CANDIDATES_MAX 10000             /* names compared with a mistyped one */
 #define TEXT_MAX       DNS_NAME_TEXT_MAX /* buffer size for a sentence or a reason */
 
+#define OWN_NAME_ADVICE                                                                                                \
+    "Its host name is the server's, and a program that binds that name listens only on loopback; let it listen on "    \
+    "the host's address, or register the loopback address"
+
 struct explanation {
     const struct render_context *context;
     struct writer *w;
@@ -44,6 +48,7 @@ struct explain_row {
     const char *owner;   /* another node that knows the details of that finding, or NULL */
     const char *cause;   /* may be "" */
     const char *outlook; /* why and until when it is served although it is not up, or NULL */
+    const char *advice;  /* a sentence on a likely cause, or NULL */
     const char *source;  /* NULL if unknown */
     uint64_t since_us;
     bool is_exact; /* false if the state may have begun before since_us */
@@ -202,7 +207,7 @@ static void write_row(struct explanation *x, const struct explain_row *row)
     else
         CSTR_COPY(subject, row->id);
 
-    char age[AGE_TEXT_MAX], text[sizeof(subject) + 2 * CHECKS_REASON_MAX + TEXT_MAX];
+    char age[AGE_TEXT_MAX], text[sizeof(subject) + 2 * CHECKS_REASON_MAX + 2 * TEXT_MAX];
     format_age(x, row, age);
     bool is_served = row->rule != NULL && row->rule->is_in_name;
     const char *verdict = is_served ? "served" : "excluded";
@@ -211,6 +216,9 @@ static void write_row(struct explanation *x, const struct explain_row *row)
     size_t len = strlen(text);
     if (row->outlook != NULL)
         snprintf(text + len, sizeof(text) - len, ". %s.", row->outlook);
+    len = strlen(text);
+    if (row->advice != NULL)
+        snprintf(text + len, sizeof(text) - len, "%s %s.", row->outlook != NULL ? "" : ".", row->advice);
 
     writer_open_map(x->w, NULL);
     writer_text(x->w, "id", row->id);
@@ -246,6 +254,7 @@ static void write_instance(struct explanation *x, const struct instance *i)
     const struct change *change = changelog_after(x->context->changelog, i->revision - 1);
     enum served_reason reason = publish_lookup_reason(x->context->publisher, &x->match, i);
     char cause[TEXT_MAX], outlook[TEXT_MAX], source[SOURCE_MAX + 1];
+    bool is_failing = instance_grade(i) != GRADE_UP && i->drains == 0;
 
     struct explain_row row = {
         .id = i->spec->id,
@@ -259,6 +268,8 @@ static void write_instance(struct explanation *x, const struct instance *i)
     };
     if (row.finding != NULL && i->remote_owner != NULL)
         row.owner = i->remote_owner->name;
+    if (is_failing && host_instances_has_own_name(x->context->host_instances, i))
+        row.advice = OWN_NAME_ADVICE;
     if (alert != NULL && alert_kind_is_failure(alert->kind))
         row.since_us = alert->wall_us;
     else if (change != NULL)

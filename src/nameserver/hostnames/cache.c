@@ -39,7 +39,8 @@ struct host {
     size_t n_subscribers;
     uint32_t backoff_ms; /* Current retry delay, or 0 if the latest lookup did not fail. */
     bool is_running, is_notifying, is_idle, is_urgent;
-    bool is_fallback; /* The addresses are the fallback of the latest lookup, so they are never kept as stale. */
+    bool is_fallback;  /* The addresses are the fallback of the latest lookup, so they are never kept as stale. */
+    bool has_fallback; /* The latest lookup had one, whether or not it is used. */
     char reason[HOST_CACHE_REASON_MAX];
     char name[]; /* The host name in lower case. */
 };
@@ -251,6 +252,11 @@ const char *host_cache_error(const struct host_subscriber *sub)
     return sub->host->reason;
 }
 
+bool host_cache_is_own_name(const struct host_subscriber *sub)
+{
+    return sub->host->has_fallback;
+}
+
 /* ── lookups ── */
 
 /* Returns the queued host to look up next, without removing it, or NULL. Urgent hosts come first; only the others are
@@ -390,7 +396,8 @@ static bool store_result(struct host *host, const struct host_answer *a, uint64_
         has_new_local_name = store_local_name(host, &a->local_name);
 
     bool is_resolved = host_addresses_has_any(&host->addresses) || host->local_name != NULL;
-    host->is_fallback = !is_resolved && host_addresses_has_any(&a->fallback);
+    host->has_fallback = host_addresses_has_any(&a->fallback);
+    host->is_fallback = !is_resolved && host->has_fallback;
     if (host->is_fallback)
         host->addresses = a->fallback;
     return has_new_local_name || memcmp(&host->addresses, &before, sizeof(before)) != 0;

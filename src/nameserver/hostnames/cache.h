@@ -64,6 +64,8 @@ const struct host_addresses *host_cache_addresses(const struct host_subscriber *
 const struct dns_name *host_cache_local_name(const struct host_cache *cache, const char *name);
 /* Returns the reason why the latest lookup failed, or "" if it succeeded or none has completed. */
 const char *host_cache_error(const struct host_subscriber *sub);
+/* Returns true if the hosts file gives the name a loopback address only because it is this host's. */
+bool host_cache_is_own_name(const struct host_subscriber *sub);
 /* Returns the next host that has addresses: the first if `after` is NULL, and NULL after the last. */
 struct host *host_cache_each(const struct host_cache *cache, const struct host *after);
 /* Returns the cached addresses of a host. */

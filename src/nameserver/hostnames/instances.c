@@ -495,6 +495,17 @@ const char *host_instances_error(const struct host_instances *r, const struct in
     return entry->target->reason;
 }
 
+bool host_instances_has_own_name(const struct host_instances *r, const struct instance *i)
+{
+    const struct host_instance *entry = r != NULL ? find(r, i) : NULL;
+    if (entry == NULL)
+        return false;
+    for (const struct input *input = entry->target->inputs; input != NULL; input = input->next)
+        if (input->subscriber.host != NULL && host_cache_is_own_name(&input->subscriber))
+            return true;
+    return false;
+}
+
 const char *host_instances_limit(const struct host_instances *r, const struct instance *i)
 {
     if (r == NULL)

@@ -33,6 +33,8 @@ bool host_instances_peek(const struct host_instances *r, struct event *ev);
 void host_instances_pop(struct host_instances *r);
 /* Returns why the instance's host name fails to resolve, or NULL if it resolves or there is none. `r` may be NULL. */
 const char *host_instances_error(const struct host_instances *r, const struct instance *i);
+/* Returns true if the instance's host name leads to one for which host_cache_is_own_name holds. `r` may be NULL. */
+bool host_instances_has_own_name(const struct host_instances *r, const struct instance *i);
 /* Returns the search limit because of which an alias may have only some of its addresses, or NULL. `r` may be NULL. */
 const char *host_instances_limit(const struct host_instances *r, const struct instance *i);
 

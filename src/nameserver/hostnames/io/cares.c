@@ -16,12 +16,15 @@
 #include <netinet/in.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/io/clock.h"
 #include "base/io/own_name.h"
 #include "base/io/timer.h"
 #include "base/log.h"
 #include "base/minmax.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "nameserver/hostnames/response.h"
 
@@ -39,6 +42,7 @@ struct channel {
 struct resolver {
     struct ev_loop *loop;
     struct host_cache *hosts;
+    const char *own_address; /* See resolver_set_own_address. */
     struct forward_table table;
     struct dns_name domains[CONFIG_LIST_MAX]; /* This server's domains, in lower case. */
     size_t n_domains;
@@ -317,29 +321,44 @@ static void deliver_results(struct resolver *r)
 
 /* ── lookups ── */
 
-/* Returns true if an entry of the hosts file gives this host's full name a loopback address, which other hosts cannot
- * use. Debian reserves 127.0.1.1 for that. Any other loopback entry is the operator's choice. */
+/* Returns true if an entry of the hosts file gives this host's name a loopback address, which other hosts cannot use.
+ * Debian reserves 127.0.1.1 for that. Any other loopback entry is the operator's choice. */
 static bool is_placeholder(const char *name, const char *address)
 {
-    if (strchr(name, '.') == NULL || host_is_loopback(name))
+    if (host_is_loopback(name))
         return false;
     return strcmp(address, "127.0.1.1") == 0 || (host_is_loopback(address) && own_name_matches(name));
 }
 
+/* Replaces the addresses of a placeholder by this host's, if it has any that other hosts can use. */
+static void replace_placeholder(const struct resolver *r, struct host_addresses *listed)
+{
+    struct address own;
+    if (host_is_loopback(r->own_address) || address_parse(r->own_address, &own, NULL) != 0 || own.host != NULL)
+        return;
+    *listed = (struct host_addresses){0};
+    if (own.has_v4)
+        host_addresses_add(listed, false, own.v4);
+    if (own.has_v6)
+        host_addresses_add(listed, true, own.v6);
+}
+
 /* Puts the name's addresses in the hosts file into lookup->answer, and returns true if they make it complete, as they
- * do for other programs. Their TTL is 0, which the cache raises to its minimum. A placeholder is only the fallback. */
-static bool read_hosts_file(struct lookup *lookup, ares_channel ares)
+ * do for other programs. Their TTL is 0, which the cache raises to its minimum. A placeholder gives only a fallback,
+ * and turns a short `name` into the full one that begins its entry, so that both get the same addresses from DNS. */
+static bool read_hosts_file(struct lookup *lookup, ares_channel ares, char name[DNS_NAME_TEXT_MAX])
 {
     static const int families[] = {AF_INET, AF_INET6};
-    const char *name = host_cache_name(lookup->host);
     struct host_addresses listed = {0};
-    char first[IP_ADDRESS_TEXT_MAX] = "";
+    char first[IP_ADDRESS_TEXT_MAX] = "", canonical[DNS_NAME_TEXT_MAX] = "";
     struct hostent *found;
     for (int i = 0; i < 2; i++) {
         if (ares_gethostbyname_file(ares, name, families[i], &found) != ARES_SUCCESS)
             continue;
-        if (first[0] == '\0' && found->h_addr_list[0] != NULL)
+        if (first[0] == '\0' && found->h_addr_list[0] != NULL) {
             inet_ntop(families[i], found->h_addr_list[0], first, sizeof(first));
+            CSTR_COPY(canonical, found->h_name);
+        }
         for (char **at = found->h_addr_list; *at != NULL; at++)
             host_addresses_add(&listed, families[i] == AF_INET6, (const uint8_t *)*at);
         ares_free_hostent(found);
@@ -347,13 +366,18 @@ static bool read_hosts_file(struct lookup *lookup, ares_channel ares)
     if (!host_addresses_has_any(&listed))
         return false;
 
-    if (is_placeholder(name, first)) {
-        lookup->answer.fallback = listed;
-        return false;
+    if (!is_placeholder(name, first)) {
+        lookup->answer.addresses = listed;
+        lookup->answer.ttl_s = 0;
+        return true;
     }
-    lookup->answer.addresses = listed;
-    lookup->answer.ttl_s = 0;
-    return true;
+    replace_placeholder(lookup->resolver, &listed);
+    lookup->answer.fallback = listed;
+    size_t len = strlen(name);
+    if (strchr(name, '.') == NULL && strncasecmp(canonical, name, len) == 0 && canonical[len] == '.')
+        for (size_t i = 0; i <= strlen(canonical); i++)
+            name[i] = (char)ascii_to_lower(canonical[i]);
+    return strchr(name, '.') == NULL; /* DNS is not asked with search domains. */
 }
 
 /* Returns true if the channel has servers. Without any, c-ares 1.18 leaks memory on every query. */
@@ -382,6 +406,14 @@ static bool may_ask(const struct lookup *lookup, const char *name)
     return dns_name_parse(name, &wire, NULL) == 0 && response_source_is_trusted(&source, &wire);
 }
 
+/* Gives the lookup the route of `name`, as find_route does, and gets its channel. Returns a c-ares status. */
+static int route_lookup(struct lookup *lookup, const char *name, char remote[DNS_NAME_TEXT_MAX], ares_channel *out)
+{
+    lookup->route = find_route(lookup->resolver, name, remote);
+    lookup->is_for_cluster = lookup->route != NULL && lookup->route->is_cluster;
+    return channel_get(lookup->resolver, lookup->route, out);
+}
+
 /* Sends the A and AAAA queries for a host. Completes the lookup without them if the hosts file decides or no
  * upstream is available; deliver_results reports it later. */
 static void start_lookup(struct resolver *r, struct host *host)
@@ -394,17 +426,16 @@ static void start_lookup(struct resolver *r, struct host *host)
     lookup->v4.lookup = lookup->v6.lookup = lookup;
     list_push(&r->lookups, &lookup->link);
 
-    char name[DNS_NAME_TEXT_MAX];
-    const struct forward_route *route = find_route(r, host_cache_name(host), name);
-    lookup->route = route;
-    lookup->is_for_cluster = route != NULL && route->is_cluster;
-
+    char local[DNS_NAME_TEXT_MAX], name[DNS_NAME_TEXT_MAX];
+    CSTR_COPY(local, host_cache_name(host));
     ares_channel ares = NULL;
-    int status = channel_get(r, route, &ares);
-    if (status != ARES_SUCCESS) {
+    int status = route_lookup(lookup, local, name, &ares);
+    bool is_complete = status == ARES_SUCCESS && read_hosts_file(lookup, ares, local);
+    if (strcmp(local, host_cache_name(host)) != 0)
+        status = route_lookup(lookup, local, name, &ares);
+
+    if (status != ARES_SUCCESS || is_complete) {
         skip_queries(lookup, status);
-    } else if (read_hosts_file(lookup, ares)) {
-        skip_queries(lookup, ARES_SUCCESS);
     } else if (!may_ask(lookup, name)) {
         skip_queries(lookup, ARES_EBADNAME);
     } else if (!has_servers(ares)) {
@@ -485,6 +516,7 @@ int resolver_new(struct ev_loop *loop, struct host_cache *hosts, struct resolver
     struct resolver *r = xcalloc(1, sizeof(*r));
     r->loop = loop;
     r->hosts = hosts;
+    r->own_address = "";
     for (size_t i = 0; i < FORWARD_ROUTES_MAX; i++)
         r->channels[i].resolver = r;
     list_init(&r->sockets);
@@ -522,6 +554,11 @@ void resolver_configure(struct resolver *r, const struct forward_table *table, c
         return;
     close_channels(r); /* The event loop requeues the lookups that this cancels. */
     r->table = *table;
+}
+
+void resolver_set_own_address(struct resolver *r, const char *address)
+{
+    r->own_address = address;
 }
 
 void resolver_flush(struct resolver *r, const struct dns_name *domain)

@@ -21,6 +21,9 @@ int resolver_new(struct ev_loop *loop, struct host_cache *hosts, struct resolver
 void resolver_free(struct resolver *r);
 /* Copies the table of upstreams and the domains of `c`. If the table has changed, pending lookups are restarted. */
 void resolver_configure(struct resolver *r, const struct forward_table *table, const struct config *c);
+/* Borrows this host's default address, which may change in place. It replaces the loopback address that the hosts file
+ * gives the host's own names, if DNS has none for them. */
+void resolver_set_own_address(struct resolver *r, const char *address);
 /* Looks up the lower-case `domain` and the names below it again, and restarts all pending lookups. */
 void resolver_flush(struct resolver *r, const struct dns_name *domain);
 

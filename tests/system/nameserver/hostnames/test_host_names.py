@@ -144,8 +144,8 @@ def server_with_hosts_file(server, tmp_path):
     return lambda upstreams: server(options={"forward.upstreams": upstreams}, through=hosts.named("own") + mount)
 
 
-def test_own_full_name_gets_the_address_in_dns(server_with_hosts_file):
-    expected = {"debian.example": "10.1.0.1", "own.example": "10.1.0.1", "debian": "127.0.1.1",
+def test_own_name_gets_the_address_in_dns(server_with_hosts_file):
+    expected = {"debian.example": "10.1.0.1", "own.example": "10.1.0.1", "debian": "10.1.0.1",
                 "tunnel.example": "127.0.0.3", "own.lan.example": "10.1.0.9"}
     with Upstream(lambda query: found(query, "10.1.0.1")) as u:
         s = server_with_hosts_file(u.address)
@@ -193,14 +193,78 @@ def test_checks_run_although_the_name_has_no_address(server):
         wait_until(lambda: all(listed(s, f"s{n}")["state"] == "passing" for n in range(len(names))))
 
 
+@pytest.fixture
+def own_host(lone_host, server, tmp_path):
+    """Returns a function that starts a server on a host that is called `own`, and has the address 172.16.0.20."""
+    lone_host.run("ip", "link", "add", "eth0", "up", "type", "veth", "peer", "name", "eth1")
+    lone_host.run("ip", "link", "set", "eth1", "up")
+    lone_host.run("ip", "address", "add", "172.16.0.20/24", "dev", "eth0")
+    lone_host.run("ip", "route", "add", "default", "via", "172.16.0.1")
+
+    def start(entry, listen="172.16.0.20:0", **options):
+        (tmp_path / "hosts").write_text(f"127.0.0.1 localhost\n{entry}\n127.0.0.3 tunnel\n")
+        return server(dns=listen, options=options, through=hosts.named("own") + lone_host.wrapper)
+    return start
+
+
+def addresses_of(s, name):
+    """Registers an instance by the host name, and returns its addresses."""
+    service = name.replace(".", "-")
+    s.call("REGISTER", service, name, 80)
+    return wait_until(lambda: s.query_records(s.name(service), "A"), what=f"{name} is resolved")
+
+
+@pytest.mark.parametrize("listen", ["172.16.0.20:0", "127.0.0.1:0"])
+@pytest.mark.parametrize("in_dns, expected", [({"own": ["10.1.0.1"]}, "10.1.0.1"), ({}, "172.16.0.20")])
+@pytest.mark.parametrize("placeholder", ["127.0.1.1", "127.0.0.1"])
+def test_own_short_and_full_name_get_the_same_address(own_host, listen, in_dns, expected, placeholder):
+    with Upstream(Zone(**in_dns)) as u:
+        s = own_host(f"{placeholder} Own.example own", listen, **{"forward example.upstreams": u.address})
+        assert [addresses_of(s, name) for name in ("own", "own.example")] == [[expected]] * 2
+
+
 @pytest.mark.parametrize("outcome", ["NXDOMAIN", "NOERROR", "SERVFAIL", "REFUSED", "no server"])
-def test_own_full_name_keeps_its_entry_if_dns_has_no_address(server_with_hosts_file, outcome):
+def test_own_names_get_the_hosts_address_if_dns_has_none(own_host, outcome):
     with contextlib.ExitStack() as stack:
         upstream = "127.0.0.1:9" if outcome == "no server" else stack.enter_context(Upstream(failed(outcome))).address
-        s = server_with_hosts_file(upstream)
-        s.call("REGISTER", "web", "debian.example", 80)
-        wait_for(s, "web", "127.0.1.1")
-        assert not listed(s, "web").get("unresolved") and s.call("INFO", "hosts")["names_unresolved"] == 0
+        s = own_host("127.0.1.1 debian.example debian", **{"forward.upstreams": upstream})
+        assert [addresses_of(s, name) for name in ("debian", "debian.example")] == [["172.16.0.20"]] * 2
+        assert not listed(s, "debian").get("unresolved") and s.call("INFO", "hosts")["names_unresolved"] == 0
+
+
+def test_own_names_keep_their_entry_until_the_host_has_an_address(lone_host, own_host):
+    for device in ("eth0", "lo"):
+        lone_host.run("ip", "address", "flush", "dev", device, "scope", "global")
+    s = own_host("127.0.1.1 own.example own", "127.0.0.1:0")
+    assert [addresses_of(s, name) for name in ("own", "own.example")] == [["127.0.1.1"]] * 2
+    lone_host.run("ip", "address", "add", "172.16.0.21/24", "dev", "eth0")
+    lone_host.run("ip", "route", "add", "default", "via", "172.16.0.1")
+    wait_for(s, "own", "172.16.0.21")
+
+
+def test_own_short_name_without_a_full_one_is_not_sent_upstream(own_host):
+    with Upstream(found) as u:
+        s = own_host("127.0.1.1 own", **{"forward.upstreams": u.address})
+        assert addresses_of(s, "own") == ["172.16.0.20"] and u.names() == []
+
+
+def test_deliberate_entries_of_short_names_stay(own_host):
+    s = own_host("10.1.0.9 own")
+    expected = {"own": ["10.1.0.9"], "tunnel": ["127.0.0.3"], "localhost": ["127.0.0.1"]}
+    assert {name: addresses_of(s, name) for name in expected} == expected
+
+
+def test_explain_knows_a_program_that_binds_the_own_short_name(own_host):
+    s = own_host("127.0.1.1 own")
+    with HttpTarget("127.0.1.1") as bound, HttpTarget("172.16.0.20") as reachable:
+        cases = {"bound": ("own", bound.port), "reachable": ("own", reachable.port),
+                 "stated": ("127.0.1.1", bound.port), "other": ("tunnel", bound.port)}
+        for service, (address, port) in cases.items():
+            s.call("REGISTER", service, address, port, "CHECK", "tcp:// interval=100ms")
+        wait_until(lambda: [listed(s, service)["state"] for service in cases] ==
+                   ["critical", "passing", "passing", "critical"])
+        advised = [service for service in cases if "binds that name" in s.cli("explain", service, check=False).stdout]
+        assert advised == ["bound"]
 
 
 def test_checks_use_the_resolved_address(server, monkeypatch):
