@@ -31,6 +31,7 @@
 #include "base/xalloc.h"
 #include "client/hello.h"
 #include "client/own_server.h"
+#include "client/settings.h"
 #include "client/token_file.h"
 #include "model/spec/spec.h"
 #include "platform/net/socket_address.h"
@@ -516,6 +517,8 @@ static int send_hello(struct client *c, struct err *e)
     rc = hello_check(&hello, server, e);
     c->is_overloaded = reply_field_is_true(&hello, "overloaded");
     c->is_server_full = reply_is_error(&hello, "LIMIT");
+    c->is_operator = reply_field_is_true(&hello, "operator");
+    c->has_local_rights = !c->is_operator && reply_field(&hello, "operator") != NULL;
     reply_fini(&hello);
     return rc;
 }
@@ -559,6 +562,22 @@ int client_open_transport(struct client *c, struct err *e)
     return 0;
 }
 
+/* Moves the connection to the default Unix socket if the user is an operator there, as a member of the group is. */
+static void retry_on_socket(struct client *c)
+{
+    struct client_options on_socket = *c->options;
+    struct client other;
+    if (!client_use_default_socket(&on_socket))
+        return;
+    client_init(&other, &on_socket);
+    if (client_open_transport(&other, NULL) == 0 && greet(&other, NULL) == 0 && other.is_operator) {
+        client_close(c);
+        c->fd = other.fd;
+        other.fd = -1;
+    }
+    client_close(&other);
+}
+
 int client_open(struct client *c, struct err *e)
 {
     int rc = ERR_IO;
@@ -574,6 +593,8 @@ int client_open(struct client *c, struct err *e)
         if (!is_fault_of_node)
             break;
     }
+    if (rc == 0 && c->has_local_rights)
+        retry_on_socket(c);
     return rc;
 }
 

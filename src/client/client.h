@@ -60,6 +60,9 @@ struct client {
     struct reply_source source;
     bool is_overloaded;  /* from HELLO or HEARTBEAT: the server is behind with its clients, and so are its peers */
     bool is_server_full; /* from HELLO: the server has refused the connection with -LIMIT */
+    /* From HELLO: the server gives this user all rights, or only those of [access] local. Both are false if the user
+     * makes no difference to the rights to services. */
+    bool is_operator, has_local_rights;
 };
 
 /* Initializes an unconnected client, which borrows `options`. */

@@ -20,6 +20,7 @@
 #include "control/notify/options.h"
 #include "daemon/server.h"
 #include "platform/config/digest.h"
+#include "platform/config/ini.h"
 #include "platform/config/io/file.h"
 #include "platform/config/shared.h"
 #include "platform/net/tls.h"
@@ -53,6 +54,17 @@ static int load_tokens(struct config *c, struct access_tokens **out, struct err 
     secret_free(text);
     secret_free(password);
     return rc;
+}
+
+/* Parses [access] local. A server without tokens has no quotas, and a health check must never be its admin. */
+static int load_local_rights(const struct config *c, struct access_tokens **out, struct err *e)
+{
+    const char *rights = c->access.local;
+    bool is_admin;
+    if (rights != NULL && (access_rights_check(rights, &is_admin, NULL) != 0 || is_admin || strstr(rights, "quota=")))
+        return ini_error(ini_find_section(c->ini, &access_section), "local", e,
+                         "expected only read=SERVICES and write=SERVICES, as in: read=* write=web,api-*");
+    return access_tokens_new(&(struct access_sources){.anonymous = rights}, out, e);
 }
 
 /* Checks that the user of each [script] section exists, and that this process can switch to it. */
@@ -111,6 +123,9 @@ static int load_all(const struct config_source *src, struct inputs *in, struct e
     if (rc != 0)
         return rc;
     rc = load_tokens(in->config, &in->tokens, e);
+    if (rc != 0)
+        return rc;
+    rc = load_local_rights(in->config, &in->local, e);
     if (rc != 0)
         return rc;
     rc = modules_load(in->config, &in->files, e);
@@ -248,6 +263,7 @@ void inputs_free(struct inputs *in)
         return;
     modules_unload(&in->files);
     access_tokens_free(in->tokens);
+    access_tokens_free(in->local);
     zones_fini(&in->names);
     config_free(in->config);
     free(in);

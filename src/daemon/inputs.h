@@ -11,6 +11,7 @@
 struct inputs {
     struct config *config;
     struct access_tokens *tokens; /* the configured ones, or NULL; modules use struct server_tokens */
+    struct access_tokens *local;  /* has [access] local as its anonymous rights */
     struct zones names;
     struct module_files files;
 };

@@ -13,9 +13,10 @@
 #include "daemon/server.h"
 #include "nameserver/workers/module.h"
 #include "control/store/metrics.h"
+#include "platform/config/ini.h"
 
 struct process_values {
-    const char *version, *node, *store, *config_file, *cpus, *dns, *registry, *http, *missing;
+    const char *version, *node, *store, *config_file, *cpus, *dns, *registry, *http, *missing, *local_writers;
     uint64_t n_missing, pid, uptime_s, start_ms, workers, reloads, failed_reloads;
     bool is_dev, is_ready;
     struct log_counts log;
@@ -62,6 +63,8 @@ static const struct metric rows[] = {
     {"worker_cpus", NULL, "CPUs to which the workers are pinned, or empty.", AT(cpus)},
     {"config_file", NULL, "Path of the configuration file, or empty.", AT(config_file)},
     {"dev", NULL, "1 in development mode, otherwise 0.", AT(is_dev)},
+    {"local_writers", NULL, "Where [access] local lets every user of this host write all services, or empty.",
+     AT(local_writers)},
     {"reloads", "rollcall_reloads_total", "Successful configuration reloads.", AT(reloads)},
     {"failed_reloads", "rollcall_reloads_failed_total", "Failed configuration reloads.", AT(failed_reloads)},
     {"log_dropped", "rollcall_log_dropped_lines_total",
@@ -115,9 +118,21 @@ static void write_cpus(const struct nameserver *ns, struct buf *out)
     }
 }
 
+/* Returns the place of an [access] local that is in effect and has write=*, or "". */
+static const char *local_writers(const struct server *s, char out[ERR_TEXT_MAX])
+{
+    struct access_client user = {.token = NULL};
+    access_login(&user, s->inputs->local, NULL);
+    if (s->tokens.current != NULL || s->source.is_dev || !access_allows(&user, RIGHT_WRITE, NULL))
+        return "";
+    return ini_origin_text(ini_setting(ini_find_section(s->inputs->config->ini, &access_section), "local")->origin,
+                           out);
+}
+
 static void process_collect(struct server *s, struct metric_sink *sink)
 {
     struct buf cpus = {0}, dns = {0}, registry = {0}, http = {0}, missing = {0};
+    char origin[ERR_TEXT_MAX];
     if (s->nameserver != NULL)
         write_cpus(s->nameserver, &cpus);
     sockets_text(s->sockets.dns, s->sockets.n_dns, &dns);
@@ -137,6 +152,7 @@ static void process_collect(struct server *s, struct metric_sink *sink)
         .registry = buf_cstr(&registry),
         .http = buf_cstr(&http),
         .missing = buf_cstr(&missing),
+        .local_writers = local_writers(s, origin),
         .n_missing = n_missing,
         .pid = (uint64_t)getpid(),
         .uptime_s = uptime_ms / 1000,

@@ -13,6 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "api/http/options.h"
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "base/minmax.h"
@@ -129,10 +130,18 @@ static void each_client(void *arg, access_client_fn *visit, void *visit_arg)
     modules_each_client(&((struct server *)arg)->modules, visit, visit_arg);
 }
 
-static bool is_operator(void *arg, int fd)
+static enum operator_verdict ask_kernel(void *arg, int fd)
 {
     const struct server *s = arg;
-    return peer_is_operator(fd, &s->operators);
+    return peer_judge(fd, &s->operators);
+}
+
+/* An insecure interface admits the whole network, so it would gain nothing by refusing the users of this host. */
+static const struct access_tokens *local_rights(void *arg, bool is_http)
+{
+    const struct inputs *in = ((const struct server *)arg)->inputs;
+    bool is_insecure = is_http ? http_config(in->config)->insecure : in->config->registry.insecure;
+    return is_insecure ? NULL : in->local;
 }
 
 struct daemon_callbacks server_callbacks(struct server *s)
@@ -144,7 +153,7 @@ struct daemon_callbacks server_callbacks(struct server *s)
         .collect = server_collect,
         .not_ready = not_ready,
         .each_client = each_client,
-        .operators = {.is_operator = is_operator, .arg = s},
+        .operators = {.ask = ask_kernel, .local_rights = local_rights, .arg = s},
     };
 }
 

@@ -275,6 +275,8 @@ enum http_outcome http_fail(struct http_call *call, uint16_t status, const char 
 void http_response_begin(struct http_call *call, uint16_t status, const char *type);
 /* Returns true if the client has the given permission for the service. */
 bool http_is_allowed(const struct http_call *call, enum access_right right, const char *service);
+/* Responds to a client that lacks this permission. */
+enum http_outcome http_deny(struct http_call *call, enum access_right right, const char *service);
 bool http_is_host_trusted(const struct http_call *call); /* false if the request may come from DNS rebinding */
 /* Returns the value of a query parameter: "" if it has no value, or NULL if it is absent. */
 const char *http_param(const struct http_call *call, const char *name);

@@ -197,6 +197,16 @@ bool http_is_allowed(const struct http_call *call, enum access_right right, cons
     return access_allows(&call->access, right, service);
 }
 
+enum http_outcome http_deny(struct http_call *call, enum access_right right, const char *service)
+{
+    struct err e;
+    if (call->server->tokens != NULL)
+        return http_fail(call, 403, "Permission denied");
+    if (access_explain_refusal(&call->access, right, service, &e) == ERR_UNAVAILABLE)
+        return http_fail(call, 503, "%s", e.text);
+    return http_fail(call, 403, "Permission denied: %s", e.text);
+}
+
 static bool is_joining(const struct http_call *call)
 {
     const bool *flag = call->server->app.is_joining;
@@ -219,8 +229,10 @@ bool http_call_authorize(struct http_call *call)
         return false;
     if (is_joining(call) && !access_is_authenticated(&call->access)) /* The stored tokens are not loaded either. */
         refuse_while_joining(call);
+    else if (is_unknown_token)
+        http_fail(call, 403, "ACL not found");
     else
-        http_fail(call, 403, is_unknown_token ? "ACL not found" : "Permission denied");
+        http_deny(call, call->route->right, call->args[0]);
     return false;
 }
 

@@ -250,6 +250,13 @@ static void reply_denied(struct command_call *call, enum access_right right, con
         command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right admin", token);
 }
 
+static void reply_denied_to_user(struct command_call *call, enum access_right right, const char *service)
+{
+    struct err e;
+    int code = access_explain_refusal(&call->client->access, right, service, &e);
+    command_fail(call, code, "%s%s", code == ERR_NOPERM ? "permission denied: " : "", e.text);
+}
+
 static enum command_outcome reply_starting(struct command_call *call)
 {
     const struct node_list *nodes = command_nodes_of(call);
@@ -278,10 +285,7 @@ bool command_authorize(struct command_call *call, enum access_right right, const
     if (access_is_authenticated(c))
         reply_denied(call, right, service);
     else if (call->server->tokens == NULL)
-        command_fail(call, ERR_NOPERM,
-                     "permission denied: on a server without tokens, this needs root, the server's user or the "
-                     "group " OPERATOR_GROUP " on the server's host; use sudo there, or create an admin token. "
-                     "The group counts only on the Unix socket");
+        reply_denied_to_user(call, right, service);
     else
         command_fail_auth(call, "authentication required: send AUTH <token>");
     return false;

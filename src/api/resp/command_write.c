@@ -164,7 +164,7 @@ enum command_outcome command_register(struct command_call *call)
     bool names_origin = names_node || args.in.client != NULL;
     if (names_origin && !command_authorize(call, RIGHT_ADMIN, NULL))
         return COMMAND_REPLIED;
-    if (names_external_node(&args.in) && !command_authorize(call, RIGHT_WRITE, NULL))
+    if ((names_origin || names_external_node(&args.in)) && !command_authorize(call, RIGHT_WRITE, NULL))
         return COMMAND_REPLIED;
 
     bool is_restored = args.in.node != NULL; /* Only a restore states the node, even an empty one. */
@@ -227,12 +227,16 @@ enum command_outcome command_heartbeat(struct command_call *call)
         return command_bad_arg(call, n_fixed, "MACHINE and a number");
 
     const char *own = own_host(call, call->own_host);
-    call->client->heartbeat_key = registry_client_key(s->registry, own, call->argv[1].text);
-    struct host_client *client = registry_client(s->registry, call->client->heartbeat_key);
-    if (client != NULL)
+    struct host_client *client = NULL;
+    if (access_may_write_some(access)) { /* A reader must not speak for root, whose name and host it shares. */
+        call->client->heartbeat_key = registry_client_key(s->registry, own, call->argv[1].text);
+        client = registry_client(s->registry, call->client->heartbeat_key);
+    }
+    bool may_drain = access_may_drain_own_host(access);
+    if (client != NULL && may_drain)
         client->machine = machine;
 
-    if (!s->is_starting && registry_drain_is_inherited(s->registry, own, machine) && access_may_write_some(access)) {
+    if (!s->is_starting && registry_drain_is_inherited(s->registry, own, machine) && may_drain) {
         call->event =
             (struct event){.type = EVENT_OVERRIDE, .id = own, .actor = &access->actor, .u.override.is_off = true};
         return COMMAND_EVENT;
@@ -399,7 +403,7 @@ static const char *authorized_host(struct command_call *call)
     const char *own = own_host(call, call->own_host);
     bool is_own = stands_for_own_host(host) || strcmp(host, own) == 0;
 
-    if (!(is_own && access_may_write_some(client)) && !command_authorize(call, RIGHT_WRITE, NULL))
+    if (!(is_own && access_may_drain_own_host(client)) && !command_authorize(call, RIGHT_WRITE, NULL))
         return NULL;
     if (stands_for_own_host(host) && !is_seen_at(client, host + 1)) {
         command_fail(call, ERR_BADARG,

@@ -31,6 +31,7 @@ static const struct {
     {"etcd", doctor_etcd, false},
     {"files", doctor_files, false},
     {"certificate", doctor_certificates, false},
+    {"access", doctor_access, false},
     {"backup", doctor_backup, false},
     {"consul", doctor_consul, false},
     {"dns", doctor_dns, true},

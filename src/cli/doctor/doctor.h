@@ -163,6 +163,7 @@ void doctor_dns(struct doctor *d);
 void doctor_local_resolver(struct doctor *d);
 void doctor_files(struct doctor *d); /* has this host's programs test their files, and repeats alerts about files */
 void doctor_certificates(struct doctor *d); /* says which certificates need a renewal */
+void doctor_access(struct doctor *d);       /* warns if every local user may change all services */
 void doctor_backup(struct doctor *d);       /* warns if the enabled timer has written no backup for days */
 void doctor_cluster(struct doctor *d);      /* finds a server's lost address, and an unfinished restore */
 void doctor_consul(struct doctor *d);       /* warns of a stalled import, and of hosts that use the same ID */

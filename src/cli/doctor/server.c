@@ -560,6 +560,19 @@ static void check_id_conflict(struct doctor *d)
     doctor_report(d, DOCTOR_WARNING, "Consul clients on two hosts use the same ID: %s", conflict);
 }
 
+void doctor_access(struct doctor *d)
+{
+    char origin[ERR_TEXT_MAX];
+    doctor_info(d, "local_writers", origin, sizeof(origin));
+    if (origin[0] == '\0')
+        return;
+    doctor_advise_config(d, "reload");
+    buf_puts(&d->advice, "# In place of web, list the services that programs register without root.\n"
+                         "[access]\nlocal = read=* write=web\n");
+    doctor_report(d, DOCTOR_WARNING, "every user of the server's host can change any service: local = write=* (%s)",
+                  origin);
+}
+
 void doctor_consul(struct doctor *d)
 {
     check_stall(d, "consul_import_stalled", "the import of services from Consul",

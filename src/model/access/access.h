@@ -29,19 +29,26 @@ enum access_right {
     RIGHT_CUSTOM,   /* like RIGHT_ANY; the handler determines the service and checks the right to it */
     RIGHT_READ,     /* in a table row, the service is the first argument */
     RIGHT_WRITE,
-    RIGHT_ADMIN,    /* Every client of a server without access control has it. */
+    RIGHT_ADMIN,    /* Without access control, every client that may read all services has it. */
     RIGHT_OPERATOR, /* RIGHT_ADMIN, to change the server or to read a secret. Without access control, only operators. */
 };
 
 #define OPERATOR_GROUP "rollcall"
 
-/* Recognizes the operators of this host: root, the server's user and the members of OPERATOR_GROUP. */
+struct access_tokens; /* A NULL set means that access control is off; see struct operator_test. */
+
+/* Yes and no hold as long as the connection. The server is unsure during a handover, or without a free descriptor. */
+enum operator_verdict { OPERATOR_UNSURE, OPERATOR_YES, OPERATOR_NO };
+
+/* Decides the rights of clients while access control is off. The operators of this host have all rights: root, the
+ * server's user and the members of OPERATOR_GROUP. */
 struct operator_test {
-    bool (*is_operator)(void *arg, int fd); /* asks the kernel about a connection, which is slow */
+    enum operator_verdict (*ask)(void *arg, int fd); /* asks the kernel about a connection, which is slow */
+    /* Returns the set whose anonymous rights the other clients of an interface have. If the result or the function is
+     * NULL, they may write every service. */
+    const struct access_tokens *(*local_rights)(void *arg, bool is_http);
     void *arg;
 };
-
-struct access_tokens; /* A NULL set means that access control is off; see RIGHT_ADMIN. */
 
 /* The identity of a client. */
 struct access_client {
@@ -49,7 +56,9 @@ struct access_client {
     bool is_http;                          /* the interface: HTTP, or else the rollcall protocol */
     bool is_local;                         /* The client is on this machine. */
     bool is_privileged;                    /* It is root or the server's user, on a Unix socket. */
+    bool has_certificate;                  /* [http] tls_client_ca has admitted it. */
     const struct operator_test *operators; /* borrowed; with NULL, the client is no operator */
+    enum operator_verdict *verdict;        /* borrowed from the connection, if there are `operators` */
     int fd;                                /* the connection's socket; borrowed */
     char address[INET6_ADDRSTRLEN];        /* IP address, or "unix:UID" */
     struct actor actor;                    /* set by access_login, for event.actor */
@@ -110,7 +119,7 @@ bool access_quota(const struct access_tokens *t, const char *name, struct quota 
 bool access_may_still_write(const struct access_tokens *t, const struct registrant *registrant, const char *service);
 
 /* Sets c->token to the token with that secret, or to NULL. A NULL or empty secret selects the anonymous rights. Without
- * a token set, the client becomes an administrator. Also sets c->actor. */
+ * a token set, struct operator_test decides its rights. Also sets c->actor. */
 void access_login(struct access_client *c, const struct access_tokens *t, const char *secret);
 /* Moves a client to a new token set while the old one still exists. A client whose token was revoked becomes anonymous.
  * Returns true if the client keeps its token and its scopes. */
@@ -119,6 +128,13 @@ bool access_reload(struct access_client *c, const struct access_tokens *t);
 /* Returns whether the client has `right`. Only RIGHT_READ and RIGHT_WRITE use `service`, which is compared after
  * label_fold. A glob pattern requires the right to every service that it can match, and NULL is equivalent to "*". */
 bool access_allows(const struct access_client *c, enum access_right right, const char *service);
+/* Returns whether the client of a server without access control would have fewer rights to services than an operator. */
+bool access_is_limited_by_user(const struct access_client *c);
+/* Explains why a server without access control has refused `right`, and names the remedies. Returns ERR_NOPERM, or
+ * ERR_UNAVAILABLE if the client should try again. */
+int access_explain_refusal(const struct access_client *c, enum access_right right, const char *service, struct err *e);
+/* Returns whether the client may drain and undrain everything that is registered from its host under its token's name. */
+bool access_may_drain_own_host(const struct access_client *c);
 bool access_is_operator(const struct access_client *c);       /* See struct operator_test. It disregards tokens. */
 bool access_may_write_some(const struct access_client *c);    /* The client may write at least one service. */
 bool access_is_authenticated(const struct access_client *c);  /* The client has presented a valid token. */

@@ -486,7 +486,7 @@ bool access_quota(const struct access_tokens *t, const char *name, struct quota 
 
 /* ── clients ── */
 
-/* The token of every client while access control is off. */
+/* The token of every client while access control is off. local_token limits what it permits. */
 static const struct access_token unrestricted = {.name = ACTOR_ANONYMOUS, .source = SOURCE_ANONYMOUS, .is_admin = true};
 
 bool access_secret_equals(const char *secret, const char *candidate)
@@ -592,7 +592,56 @@ static bool has_service_right(const struct access_token *t, enum access_right ri
 
 bool access_is_operator(const struct access_client *c)
 {
-    return c->operators != NULL && c->operators->is_operator(c->operators->arg, c->fd);
+    if (c->operators == NULL)
+        return false;
+    if (*c->verdict == OPERATOR_UNSURE)
+        *c->verdict = c->operators->ask(c->operators->arg, c->fd);
+    return *c->verdict == OPERATOR_YES;
+}
+
+/* Returns the rights that a client of a server without access control has unless it is an operator. Its address plays
+ * no part, because a local user can connect to loopback from any address of the host. */
+static const struct access_token *local_token(const struct access_client *c)
+{
+    static const struct access_token nothing = {.rights = NULL};
+    const struct operator_test *o = c->operators;
+    if (o == NULL || o->local_rights == NULL || c->has_certificate)
+        return &unrestricted;
+    const struct access_tokens *local = o->local_rights(o->arg, c->is_http);
+    if (local == NULL)
+        return &unrestricted;
+    return local->n > 0 ? &local->list[0] : &nothing;
+}
+
+/* Like has_service_right, without access control. The kernel is asked last, and a known operator costs no search. */
+static bool has_local_right(const struct access_client *c, enum access_right right, const char *service)
+{
+    if (c->operators != NULL && *c->verdict == OPERATOR_YES)
+        return true;
+    return has_service_right(local_token(c), right, service) || access_is_operator(c);
+}
+
+bool access_is_limited_by_user(const struct access_client *c)
+{
+    return c->token == &unrestricted && !has_service_right(local_token(c), RIGHT_WRITE, NULL);
+}
+
+int access_explain_refusal(const struct access_client *c, enum access_right right, const char *service, struct err *e)
+{
+    enum { QUOTED_RIGHTS_MAX = 40 }; /* so that the message has room for any service name */
+    if (right == RIGHT_OPERATOR)
+        return err_set(e, ERR_NOPERM,
+                       "on a server without tokens, this needs root, the server's user or the group " OPERATOR_GROUP
+                       " on the server's host; use sudo there, or create an admin token. "
+                       "The group counts only on the Unix socket");
+    if (*c->verdict == OPERATOR_UNSURE)
+        return err_set(e, ERR_UNAVAILABLE, "the server cannot identify this user now; try again, or use a Unix socket");
+    const char *rights = cstr_or_empty(local_token(c)->rights);
+    return err_set(e, ERR_NOPERM,
+                   "this needs root, or the group " OPERATOR_GROUP " on the Unix socket; use sudo, or set in "
+                   "rollcalld.conf: [access] local = %s%s%s=%.63s",
+                   strlen(rights) <= QUOTED_RIGHTS_MAX ? rights : "...", rights[0] != '\0' ? " " : "",
+                   right == RIGHT_WRITE ? "write" : "read", service != NULL && right != RIGHT_ADMIN ? service : "*");
 }
 
 bool access_allows(const struct access_client *c, enum access_right right, const char *service)
@@ -608,9 +657,9 @@ bool access_allows(const struct access_client *c, enum access_right right, const
         return true;
     case RIGHT_READ:
     case RIGHT_WRITE:
-        return has_service_right(t, right, service);
+        return t == &unrestricted ? has_local_right(c, right, service) : has_service_right(t, right, service);
     case RIGHT_ADMIN:
-        return t->is_admin;
+        return t == &unrestricted ? has_local_right(c, RIGHT_READ, NULL) : t->is_admin;
     case RIGHT_OPERATOR:
         return t == &unrestricted ? access_is_operator(c) : t->is_admin;
     default: /* A table row that names no right has 0. */
@@ -618,12 +667,25 @@ bool access_allows(const struct access_client *c, enum access_right right, const
     }
 }
 
+/* Returns whether the client's registrations count as an administrator's. */
+static bool writes_as_admin(const struct access_client *c)
+{
+    return access_allows(c, c->token == &unrestricted ? RIGHT_WRITE : RIGHT_ADMIN, NULL);
+}
+
 bool access_may_write_some(const struct access_client *c)
 {
-    for (size_t i = 0; c->token != NULL && i < c->token->n; i++)
-        if (c->token->patterns[i].can_write)
+    const struct access_token *t = c->token == &unrestricted ? local_token(c) : c->token;
+    for (size_t i = 0; t != NULL && i < t->n; i++)
+        if (t->patterns[i].can_write)
             return true;
-    return access_allows(c, RIGHT_ADMIN, NULL);
+    return writes_as_admin(c);
+}
+
+bool access_may_drain_own_host(const struct access_client *c)
+{
+    /* Without access control, root's instances have the same name and host as those of every other user. */
+    return c->token == &unrestricted ? writes_as_admin(c) : access_may_write_some(c);
 }
 
 bool access_may_still_write(const struct access_tokens *t, const struct registrant *registrant, const char *service)
@@ -660,7 +722,7 @@ const char *access_author(const struct access_client *c, const char *given, char
     bool is_unchecked_remote = c->token == &unrestricted && !c->is_local;
     if (is_unchecked_remote && requested > REACH_NETWORK) /* It must not make the server contact its own host. */
         return AUTHOR_NO_TOKEN;
-    if (access_allows(c, RIGHT_ADMIN, NULL))
+    if (writes_as_admin(c))
         return given;
     const char *place = AUTHOR_REMOTE;
     if (c->is_local && requested >= REACH_LOOPBACK)
@@ -674,6 +736,6 @@ bool access_is_author(const struct access_client *c, const struct instance_spec 
 {
     const char *token = spec_token(d);
     if (token == NULL)
-        return access_allows(c, RIGHT_ADMIN, NULL);
+        return writes_as_admin(c);
     return strcmp(token, access_name(c)) == 0;
 }

@@ -140,6 +140,7 @@ struct config {
     struct {
         char *tokens;    /* path of the token file, or NULL */
         char *anonymous; /* rights of clients without a token, or NULL */
+        char *local;     /* rights of this host's other users while there is no access control, or NULL */
         bool is_closed;
         uint64_t tokens_hash, password_hash; /* of the files, for platform/config/digest.h; the daemon sets them */
     } access;

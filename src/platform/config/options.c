@@ -101,7 +101,7 @@ const struct config_section server_section = {
 
 static const struct option access_options[] = {
     {"access", "closed", &option_yesno, AT(access.is_closed), .value = "no",
-     .help = "Whether clients need a token even while the server has none. Otherwise, every client has full access "
+     .help = "Whether clients need a token even while the server has none. Otherwise, the option local applies "
              "until rollcall token create has stored the first token, or a token file, a password or anonymous rights "
              "are configured. Only root and the server's user can create the first token, on a Unix socket."},
     {"access", "tokens", &option_path, AT(access.tokens), .value = "", .max = PATH_BYTES,
@@ -113,6 +113,10 @@ static const struct option access_options[] = {
      .help = "Rights of clients without a token: read=SERVICES, write=SERVICES or admin, separated by spaces. SERVICES "
              "is a comma-separated list of names, or of prefixes followed by an asterisk. These clients share one "
              "storage_quota=SIZE and one rate_quota=SIZE, which can be added as for a token."},
+    {"access", "local", &option_phrase, AT(access.local), .value = "read=*", .dev_value = "write=*", .max = PATH_BYTES,
+     .help = "Rights of this host's users on a server without tokens, such as read=* write=web. Root, the server's "
+             "user and, on a Unix socket, the group rollcall have all rights. The option has no effect on an interface "
+             "with insecure = yes, on clients that [http] tls_client_ca admits, or once clients need a token."},
 };
 
 const struct config_section access_section = {

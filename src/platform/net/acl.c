@@ -75,12 +75,14 @@ bool acl_permits(const struct acl *a, const struct sockaddr_storage *peer)
     return matches_any(a->v6, a->n_v6, address);
 }
 
-void acl_identify(int fd, const struct operator_test *operators, struct access_client *out)
+void acl_identify(int fd, const struct operator_test *operators, enum operator_verdict *verdict,
+                  struct access_client *out)
 {
     struct sockaddr_storage peer = {0}, local = {0};
     socklen_t peer_len = sizeof(peer), local_len = sizeof(local);
     out->fd = fd;
     out->operators = operators;
+    out->verdict = verdict;
     if (getpeername(fd, (struct sockaddr *)&peer, &peer_len) != 0 ||
         getsockname(fd, (struct sockaddr *)&local, &local_len) != 0) {
         strcpy(out->address, "unknown");

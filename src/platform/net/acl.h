@@ -32,7 +32,8 @@ struct cookie_client acl_client(const struct sockaddr_storage *peer, const struc
 
 /* Sets the address of the client at the other end of a connected socket, and whether it is local. A client is local on
  * a Unix socket, from 127.0.0.0/8, or from the address to which it connects. If the socket cannot be queried, only the
- * address is set, to "unknown". The client borrows `operators`. */
-void acl_identify(int fd, const struct operator_test *operators, struct access_client *out);
+ * address is set, to "unknown". The client borrows `operators`, and `verdict`, which must be zero. */
+void acl_identify(int fd, const struct operator_test *operators, enum operator_verdict *verdict,
+                  struct access_client *out);
 
 #endif

@@ -26,6 +26,11 @@
 #include "base/xalloc.h"
 #include "platform/net/socket_address.h"
 
+static enum operator_verdict verdict_of(bool is_operator)
+{
+    return is_operator ? OPERATOR_YES : OPERATOR_NO;
+}
+
 static bool is_operator_user(uid_t user)
 {
     return user == 0 || user == geteuid();
@@ -71,9 +76,10 @@ static void copy_endpoint(const struct sockaddr_storage *from, void *address, __
     *port = htons(at.port);
 }
 
-/* Looks up this host's TCP socket that is bound to `from` and connected to `to`. Returns false if there is none. */
-static bool find_socket(const struct sockaddr_storage *from, const struct sockaddr_storage *to,
-                        struct inet_diag_msg *out)
+/* Looks up this host's TCP socket that is bound to `from` and connected to `to`. Returns 0, ERR_NOTFOUND, or ERR_IO if
+ * the kernel cannot be asked. */
+static int find_socket(const struct sockaddr_storage *from, const struct sockaddr_storage *to,
+                       struct inet_diag_msg *out)
 {
     struct {
         struct nlmsghdr header;
@@ -93,16 +99,18 @@ static bool find_socket(const struct sockaddr_storage *from, const struct sockad
 
     int fd = socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_SOCK_DIAG);
     if (fd < 0)
-        return false;
+        return ERR_IO;
     ssize_t len = -1;
     if (send(fd, &request, sizeof(request), 0) == (ssize_t)sizeof(request))
         len = recv(fd, &reply, sizeof(reply), 0); /* The kernel has replied when send returns. */
     close(fd);
+    if (len < 0)
+        return ERR_IO;
     if (len != (ssize_t)sizeof(reply) || reply.header.nlmsg_type != SOCK_DIAG_BY_FAMILY)
-        return false;
+        return ERR_NOTFOUND;
 
     *out = reply.body;
-    return true;
+    return 0;
 }
 
 bool peer_listener_user(const struct sockaddr *address, socklen_t len, uid_t *out)
@@ -110,18 +118,18 @@ bool peer_listener_user(const struct sockaddr *address, socklen_t len, uid_t *ou
     struct sockaddr_storage local = {0}, no_peer = {.ss_family = address->sa_family};
     struct inet_diag_msg found;
     memcpy(&local, address, len);
-    if (!find_socket(&local, &no_peer, &found) || found.idiag_state != TCP_LISTEN)
+    if (find_socket(&local, &no_peer, &found) != 0 || found.idiag_state != TCP_LISTEN)
         return false;
     *out = found.idiag_uid;
     return true;
 }
 
-/* Returns true unless it is certain that this process does not have the socket with this inode open. */
-static bool may_be_own_socket(uint32_t inode)
+/* Judges a socket of the server's user, which counts unless this process has it open. */
+static enum operator_verdict judge_own_user(uint32_t inode)
 {
     DIR *descriptors = opendir("/proc/self/fd");
     if (descriptors == NULL)
-        return true;
+        return OPERATOR_UNSURE;
     bool is_own = false;
     for (const struct dirent *entry = readdir(descriptors); entry != NULL; entry = readdir(descriptors)) {
         struct stat st;
@@ -129,7 +137,7 @@ static bool may_be_own_socket(uint32_t inode)
             is_own |= st.st_ino == inode;
     }
     closedir(descriptors);
-    return is_own;
+    return verdict_of(!is_own);
 }
 
 /* Until it exits, the old process of an upgrade may have probes that wait in the queue of the shared listener. */
@@ -138,30 +146,32 @@ static bool has_old_process(const struct peer_operators *o)
     return o->old_process != 0 && kill(o->old_process, 0) == 0;
 }
 
-static bool tcp_peer_is_operator(int fd, const struct sockaddr_storage *local, const struct peer_operators *o)
+static enum operator_verdict judge_tcp_peer(int fd, const struct sockaddr_storage *local,
+                                            const struct peer_operators *o)
 {
     struct sockaddr_storage peer = {0};
     socklen_t len = sizeof(peer);
     struct inet_diag_msg found;
     if (getpeername(fd, (struct sockaddr *)&peer, &len) != 0)
-        return false;
-    if (!find_socket(&peer, local, &found))
-        return false;
+        return OPERATOR_NO;
+    int rc = find_socket(&peer, local, &found);
+    if (rc == ERR_IO)
+        return OPERATOR_UNSURE;
     /* A socket that its owner has closed appears as root's, and the kernel may return a listener instead of none. */
-    if (found.idiag_inode == 0 || found.idiag_state == TCP_LISTEN)
-        return false;
+    if (rc != 0 || found.idiag_inode == 0 || found.idiag_state == TCP_LISTEN)
+        return OPERATOR_NO;
     if (found.idiag_uid == geteuid())
-        return !has_old_process(o) && !may_be_own_socket(found.idiag_inode);
-    return is_operator_user(found.idiag_uid);
+        return has_old_process(o) ? OPERATOR_UNSURE : judge_own_user(found.idiag_inode);
+    return verdict_of(is_operator_user(found.idiag_uid));
 }
 
-bool peer_is_operator(int fd, const struct peer_operators *o)
+enum operator_verdict peer_judge(int fd, const struct peer_operators *o)
 {
     struct sockaddr_storage local = {0};
     socklen_t len = sizeof(local);
     if (getsockname(fd, (struct sockaddr *)&local, &len) != 0)
-        return false;
+        return OPERATOR_NO;
     if (local.ss_family == AF_UNIX)
-        return unix_peer_is_operator(fd, o->group);
-    return tcp_peer_is_operator(fd, &local, o);
+        return verdict_of(unix_peer_is_operator(fd, o->group));
+    return judge_tcp_peer(fd, &local, o);
 }

@@ -6,6 +6,8 @@
 #include <sys/socket.h>
 #include <sys/types.h>
 
+#include "model/access/access.h"
+
 #define PEER_NO_GROUP ((gid_t)-1)
 
 struct peer_operators {
@@ -13,10 +15,9 @@ struct peer_operators {
     pid_t old_process; /* the server that this process has replaced, or 0 */
 };
 
-/* Returns true if the peer of a connected socket is root or the server's own user or, on a Unix socket, a member of
- * the group. Returns false for another host or network namespace, for a connection that may be the server's own, and
- * after any error. */
-bool peer_is_operator(int fd, const struct peer_operators *o);
+/* Says yes if the peer of a connected socket is root or the server's own user or, on a Unix socket, a member of the
+ * group. Says no for another host or network namespace, and for the server's own connections. */
+enum operator_verdict peer_judge(int fd, const struct peer_operators *o);
 /* Gets the user whose socket listens on a TCP address of this host. Returns false if there is none, or on an error. */
 bool peer_listener_user(const struct sockaddr *address, socklen_t len, uid_t *out);
 

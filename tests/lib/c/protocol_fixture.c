@@ -62,15 +62,17 @@ static void on_kv_put(void *arg, const char *key, const void *value, size_t len)
 
 /* ── setup and teardown ── */
 
-static bool is_operator(void *arg, int fd)
+static enum operator_verdict say_yes(void *arg, int fd)
 {
-    return true;
+    return OPERATOR_YES;
 }
 
 static void connect_client(struct protocol_fixture *w, uint64_t id)
 {
     command_client_init(&w->client, id);
-    static const struct operator_test everyone = {.is_operator = is_operator};
+    static const struct operator_test everyone = {.ask = say_yes};
+    static enum operator_verdict verdict;
+    w->client.access.verdict = &verdict;
     w->client.access.is_local = true;
     w->client.access.operators = &everyone;
     access_login(&w->client.access, w->tokens, NULL);

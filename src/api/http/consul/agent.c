@@ -64,7 +64,7 @@ enum http_outcome consul_agent_service(struct http_call *call)
     if (i == NULL)
         return http_fail(call, 404, "unknown service ID: %.200s", call->args[0]);
     if (!http_is_allowed(call, RIGHT_READ, i->service->name))
-        return consul_deny(call);
+        return http_deny(call, RIGHT_READ, i->service->name);
 
     struct json j;
     consul_begin(call, 0, &j);
@@ -225,7 +225,7 @@ enum http_outcome consul_agent_health_id(struct http_call *call)
     if (i == NULL)
         return respond_not_found(call, "ServiceId");
     if (!http_is_allowed(call, RIGHT_READ, i->service->name))
-        return consul_deny(call);
+        return http_deny(call, RIGHT_READ, i->service->name);
     struct json j;
     if (health_begin(call, consul_own_status(i), &j))
         write_health_entry(&j, call, i);

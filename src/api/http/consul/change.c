@@ -42,7 +42,7 @@ enum http_outcome consul_deregister(struct http_call *call)
     if (i == NULL)
         return consul_respond_ok(call, false);
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
-        return consul_deny(call);
+        return http_deny(call, RIGHT_WRITE, i->service->name);
     if (works_on_other_host(call, i)) {
         consul_report_conflict(call, i);
         return consul_respond_ok(call, false);
@@ -64,7 +64,7 @@ static enum http_outcome set_node_maintenance(struct http_call *call, bool is_en
                                  .id = host,
                                  .u.override = {.reason = http_param(call, "reason"), .is_off = !is_enabled}};
     if (!http_is_allowed(call, RIGHT_WRITE, NULL))
-        return consul_deny(call);
+        return http_deny(call, RIGHT_WRITE, NULL);
     return HTTP_EVENT;
 }
 
@@ -76,7 +76,7 @@ static enum http_outcome set_service_maintenance(struct http_call *call, bool is
     if (i == NULL)
         return http_fail(call, 404, "No service registered with ID \"%.200s\"", call->args[0]);
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
-        return consul_deny(call);
+        return http_deny(call, RIGHT_WRITE, i->service->name);
     prepare_event(call, EVENT_DRAIN, i);
     call->event.u.drain.off = !is_enabled;
     return HTTP_EVENT;
@@ -135,7 +135,7 @@ static enum http_outcome report(struct http_call *call, enum check_status status
     if (i == NULL)
         return fail_without_ttl(call);
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
-        return consul_deny(call);
+        return http_deny(call, RIGHT_WRITE, i->service->name);
     if (instance_check_spec(i, check)->type != CHECK_TTL)
         return fail_without_ttl(call);
 

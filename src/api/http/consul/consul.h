@@ -14,7 +14,6 @@
 
 /* Starts a JSON response. A nonzero `index` adds X-Consul-Index and the related headers. */
 void consul_begin(struct http_call *call, uint64_t index, struct json *j);
-enum http_outcome consul_deny(struct http_call *call); /* responds with Consul's 403 */
 /* Starts a response like consul_begin and streams a list as its body. */
 enum http_outcome consul_list(struct http_call *call, uint64_t index, const struct http_list_kind *kind);
 /* Responds with an array, calling kind->instance for each instance of the service named in the path. Supports blocking

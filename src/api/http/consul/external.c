@@ -402,7 +402,7 @@ static enum http_outcome remove_next(struct http_call *call)
     if (i == NULL)
         return consul_respond_ok(call, true);
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
-        return consul_deny(call);
+        return http_deny(call, RIGHT_WRITE, i->service->name);
     call->event = (struct event){.type = EVENT_DEREGISTER, .service = i->service->name, .id = i->spec->id};
     return HTTP_EVENT;
 }

@@ -114,7 +114,7 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
     const struct registry *registry = call->server->deps->registry;
     struct instance_spec *spec;
     if (!http_is_allowed(call, RIGHT_WRITE, d->service))
-        return consul_deny(call);
+        return http_deny(call, RIGHT_WRITE, d->service);
 
     if (call->state == NULL) {
         call->state = xcalloc(1, sizeof(struct consul_registration));

@@ -37,11 +37,6 @@ void consul_begin(struct http_call *call, uint64_t index, struct json *j)
     *j = json_begin(&r->body, http_param(call, "pretty") != NULL);
 }
 
-enum http_outcome consul_deny(struct http_call *call)
-{
-    return http_fail(call, 403, "Permission denied");
-}
-
 enum http_outcome consul_list(struct http_call *call, uint64_t index, const struct http_list_kind *kind)
 {
     struct json ignored;

@@ -312,6 +312,8 @@ static void read_headers(struct exchange *x, const char *method)
     r->host = peer_is_tls(x->connection) ? NULL : header(x, "Host");
 
     r->client = x->peer->client;
+    /* The request runs only after peer_verify. */
+    r->client.has_certificate = x->peer->tls != NULL && x->httpd->tls->requires_client_cert;
     r->peer = r->client.is_local ? NULL : r->client.address;
     r->forwarded_for = header(x, "X-Forwarded-For");
     r->last_event_id = header(x, "Last-Event-ID");

@@ -123,7 +123,7 @@ static void start(struct httpd *h, struct MHD_Connection *connection, void **pee
     peer_arm_timeout(p);
     list_init(&p->handshaking);
     list_push(&h->connections, &p->link);
-    acl_identify(fd, &h->operators, &p->client);
+    acl_identify(fd, &h->operators, &p->verdict, &p->client);
     admission_add(&h->admission, &p->admission, p->client.address);
     if (peer_is_tls(connection))
         peer_start_tls(p);

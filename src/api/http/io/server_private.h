@@ -38,6 +38,7 @@ struct http_connection {
     struct handshake handshake; /* the connection is suspended while this waits */
     struct list handshaking;    /* in httpd->handshaking until the first request starts */
     struct access_client client;
+    enum operator_verdict verdict;
     bool is_closed;               /* by peer_close */
     struct exchange *exchange;    /* the request that is being answered */
     uint64_t verified_generation; /* httpd->tls_generation when the client certificate was last found valid */

@@ -162,7 +162,7 @@ enum http_outcome api_events(struct http_call *call)
     if (service != NULL && stored_service_name_check(service, &e) != 0)
         return http_fail(call, 400, "%s", e.text);
     if (!http_is_allowed(call, service != NULL ? RIGHT_READ : RIGHT_ANY, service))
-        return http_fail(call, 403, "Permission denied");
+        return http_deny(call, RIGHT_READ, service);
 
     http_response_begin(call, 200, "text/event-stream");
     http_response_header(call->response, "Cache-Control", "no-store");

@@ -24,7 +24,7 @@ enum http_outcome api_history(struct http_call *call)
         if (stored_service_name_check(service, &e) != 0)
             return http_fail(call, 400, "%s", e.text);
         if (!http_is_allowed(call, RIGHT_READ, service))
-            return http_fail(call, 403, "Permission denied");
+            return http_deny(call, RIGHT_READ, service);
     }
     if (count_text != NULL) {
         if (!number_is_digits(count_text))

@@ -188,7 +188,7 @@ static enum http_outcome respond(struct http_call *call, const struct query *q, 
 
         bool is_explained = call->response->status == 200;
         if (is_explained && !may_read_names(call, buf_cstr(&text)))
-            http_fail(call, 403, "Permission denied");
+            http_deny(call, RIGHT_READ, NULL);
     }
 
     buf_fini(&text);

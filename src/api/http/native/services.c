@@ -168,7 +168,7 @@ static enum http_outcome run_write(struct http_call *call, struct event ev)
     struct json j;
     if (call->step == HTTP_STEP_START) {
         if (!http_is_allowed(call, RIGHT_WRITE, ev.service))
-            return http_fail(call, 403, "Permission denied");
+            return http_deny(call, RIGHT_WRITE, ev.service);
         call->event = ev;
         return HTTP_EVENT;
     }

@@ -20,13 +20,14 @@ async function drain(address) {
     text: "All instances with this address, including future ones, are excluded from DNS responses until you undrain the host."})
   if (!entered) return
   const reason = entered.reason ? `&reason=${encodeURIComponent(entered.reason)}` : ""
-  const result = await act(`drain ${address}`, "*", "PUT", `${host_path(address)}?drain=yes${reason}`)
+  const result = await act(`drain ${address}`, "*", "PUT", `${host_path(address)}?drain=yes${reason}`,
+    ["drain", "--host", address, entered.reason && `--reason=${entered.reason}`])
   if (result) setText($("host-notice"), `${address} is drained. Cached responses expire within ${duration(result.safe_s * 1000)}.`)
   refresh()
 }
 
 async function undrain(address) {
-  const result = await act(`undrain ${address}`, "*", "PUT", `${host_path(address)}?drain=no`)
+  const result = await act(`undrain ${address}`, "*", "PUT", `${host_path(address)}?drain=no`, ["drain", "--off", "--host", address])
   if (result) setText($("host-notice"), "")
   refresh()
 }

@@ -34,7 +34,8 @@ section.append(h("a", {class: "back", href: "#/"}, "All services"), h("div", {cl
 // ── actions ──
 
 async function send_action(verb, instance, method, query = "") {
-  await act(`${verb} ${instance.id}`, name, method, `/v1/instances/${encodeURIComponent(name)}/${encodeURIComponent(instance.id)}${query}`)
+  await act(`${verb} ${instance.id}`, name, method, `/v1/instances/${encodeURIComponent(name)}/${encodeURIComponent(instance.id)}${query}`,
+    [...(verb === "undrain" ? ["drain", "--off"] : [verb]), name, instance.id])
   refresh()
 }
 

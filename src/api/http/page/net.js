@@ -40,9 +40,11 @@ export async function request(path, {need = "Enter a token that may read this.",
   }
 }
 
+const shell_word = (word) => /^[\w.:@=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`
+
 // Sends a write that needs the right to `service`, and resolves to its result. After a failure, shows a dialog with the
-// title "Cannot `what`" and resolves to null.
-export async function act(what, service, method, path) {
+// title "Cannot `what`" and resolves to null. `words` are the arguments with which rollcall does the same.
+export async function act(what, service, method, path, words) {
   const need = `To ${what}, you need a token with the right write=${service}.`
   const scope = service.replace(/[^\w-].*/s, "*") // it may come from a link, and the user pastes it into a shell
   try {
@@ -50,7 +52,10 @@ export async function act(what, service, method, path) {
   } catch (error) {
     let text = error.status ? error.message : "There is no response from the server. Check whether the change was made."
     if (REFUSALS.has(text)) text = `${REFUSALS.get(text)} ${need}`
-    await show_dialog({title: `Cannot ${what}`, text})
+    const needs_root = text.startsWith("Permission denied: ") // from a server without tokens
+    if (needs_root) text += ". To make this change, run on the server:"
+    const command = needs_root ? `sudo rollcall ${words.filter(Boolean).map(shell_word).join(" ")}` : ""
+    await show_dialog({title: `Cannot ${what}`, text, command})
     return null
   }
 }

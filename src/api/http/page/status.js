@@ -19,7 +19,8 @@ function covers(pattern, service) {
 }
 
 async function send_silence(what, service, parameters) {
-  await act(what, service, "PUT", `/v1/silences/${encodeURIComponent(service)}?${new URLSearchParams(parameters)}`)
+  await act(what, service, "PUT", `/v1/silences/${encodeURIComponent(service)}?${new URLSearchParams(parameters)}`,
+    ["silence", parameters.note && `--note=${parameters.note}`, service.startsWith("-") && "--", service, String(parameters.duration)])
   poll()
 }
 
@@ -56,7 +57,8 @@ function alert_row(alert) {
   const subject = [service, id].filter(Boolean).join(" ")
   const dismiss = async () => {
     const query = new URLSearchParams(id ? {id} : {})
-    await act(`dismiss the alert of ${subject}`, service, "DELETE", `/v1/alerts/${encodeURIComponent(service)}?${query}`)
+    await act(`dismiss the alert of ${subject}`, service, "DELETE", `/v1/alerts/${encodeURIComponent(service)}?${query}`,
+      ["alerts", "dismiss", service, id])
     poll()
   }
   const row = rows.alerts.get(alert_key(alert)) ?? h("li", {}, h("span", {class: "badge"}), h("p"),

@@ -56,7 +56,7 @@ struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot)
     reply_fifo_init(&c->pending);
     command_client_init(&c->client, ++server->last_client);
     record_address(&c->client, fd);
-    acl_identify(fd, &server->operators, &c->client.access);
+    acl_identify(fd, &server->operators, &c->verdict, &c->client.access);
     access_login(&c->client.access, server->shared.tokens, NULL);
     ev_io_init(&c->io, on_ready, fd, EV_READ);
     ev_io_start(server->loop, &c->io);

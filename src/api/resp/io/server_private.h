@@ -32,6 +32,7 @@ struct conn {
     struct protocol_server *server;
     ev_io io; /* holds the socket; stopped while the connection neither reads nor writes */
     uint32_t slot;
+    enum operator_verdict verdict;
     struct list dirty;     /* in server->dirty if a flush is needed at the end of the loop iteration */
     struct list watching;  /* in server->watching while client.watch is set */
     struct list closing;   /* in server->lingering while waiting for the client to close */

@@ -15,7 +15,7 @@
 #include "base/text/cstr.h"
 
 #define DROP_IN_SUFFIX ".conf"
-#define FILES_MAX      (CONFIG_DROP_INS_MAX + 2) /* with the main file and a user's file */
+#define FILES_MAX      (CONFIG_DROP_INS_MAX + 2) /* with the main file, and upgrade.conf or a user's file */
 
 /* The files that have been read. Each layer points to the path and the text with the same index. */
 struct files {
@@ -50,12 +50,12 @@ static void files_fini(struct files *f)
     }
 }
 
-/* Writes the path of the conf.d beside the file `path`. */
-static void drop_in_directory(const char *path, char out[PATH_MAX])
+/* Writes the path of `name` in the directory of the file `path`. */
+static void path_beside(const char *path, const char *name, char out[PATH_MAX])
 {
     const char *slash = strrchr(path, '/');
     int len = slash != NULL ? (int)(slash + 1 - path) : 0;
-    snprintf(out, PATH_MAX, "%.*sconf.d", len, path);
+    snprintf(out, PATH_MAX, "%.*s%s", len, path, name);
 }
 
 /* Hidden files are skipped, because editors and atomic writers keep their temporary files under such names. */
@@ -111,14 +111,18 @@ static int files_read(struct files *f, const struct config_source *src, struct e
 {
     if (src->path == NULL)
         return 0;
+    char beside[PATH_MAX];
     int rc = 0;
-    if (!src->is_optional || !is_missing(src->path))
+    /* Unlike a file in conf.d, this one yields to the operator's, and an earlier release does not stumble over it. */
+    path_beside(src->path, "upgrade.conf", beside);
+    if (!is_missing(beside))
+        rc = files_add_drop_in(f, beside, e);
+    if (rc == 0 && (!src->is_optional || !is_missing(src->path)))
         rc = files_add(f, src->path, e);
     if (rc != 0)
         return rc;
-    char directory[PATH_MAX];
-    drop_in_directory(src->path, directory);
-    return files_add_drop_ins(f, directory, e);
+    path_beside(src->path, "conf.d", beside);
+    return files_add_drop_ins(f, beside, e);
 }
 
 int config_load(const struct config_source *src, struct config **out, struct err *e)
@@ -135,7 +139,7 @@ bool config_exists(const char *path)
 {
     char directory[PATH_MAX];
     struct stat st;
-    drop_in_directory(path, directory);
+    path_beside(path, "conf.d", directory);
     return lstat(path, &st) == 0 || lstat(directory, &st) == 0;
 }
 

@@ -1,10 +1,9 @@
-"""On a server without tokens, every user may register, but only operators administer it. Each client is a process of
-the user that the test names."""
+"""On a server without tokens, only operators administer it, even if every user may register, as with --dev. Each client
+is a process of the user that the test names."""
 
 import json
 import os
 import shutil
-import subprocess
 import tempfile
 from pathlib import Path
 
@@ -13,21 +12,17 @@ import pytest
 import hosts
 from http_client import register
 from listing import instance
+from local_user import MEMBER, NOBODY, ROOT, WITH_GROUP, run_as
 from scripted_target import ScriptedTarget
 from stored_tokens import Admin
-from waiting import TIMEOUT_S, wait_until
+from waiting import wait_until
 
 pytestmark = [pytest.mark.invariant,
               pytest.mark.skipif(hosts.skip_reason() is not None, reason=str(hosts.skip_reason()))]
 
-NOBODY = {"user": 65534, "group": 65534, "extra_groups": []}
-MEMBER = NOBODY | {"extra_groups": [4242]}
-ROOT = {}
 CAPTURE = "[dns]\ndomain = service.local, example.com\n"
 VIRTUAL = "[service web]\nvirtual = 192.0.2.80:80\n"
 NOTIFIER = "[notify chat]\ntype = webhook\nurl = http://127.0.0.1:9/s3cret\n"
-WITH_GROUP = {"files": {"group": "root:x:0:\nrollcall:x:4242:\n"},
-              "through": ["unshare", "--mount", "sh", "-c", 'mount --bind group /etc/group && exec "$@"', "sh"]}
 
 
 @pytest.fixture
@@ -37,11 +32,6 @@ def public():
         os.chmod(directory, 0o777)
         shutil.copy(os.environ["ROLLCALL"], directory)
         yield Path(directory)
-
-
-def run_as(user, *command, stdin=""):
-    return subprocess.run(list(map(str, command)), input=stdin, capture_output=True, text=True, timeout=TIMEOUT_S,
-                          **user)
 
 
 def cli(public, user, s, *args, stdin="", unix=False):

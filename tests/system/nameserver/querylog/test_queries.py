@@ -14,6 +14,7 @@ import pytest
 
 import hosts
 from http_client import http_request
+from local_user import as_user
 from resp_client import Error, RespClient
 from tools import Tool
 from upstream import ADDRESS, Upstream
@@ -103,21 +104,6 @@ def test_uncommon_types_are_printed_in_hex(server):
         with queries([s], "--json", "-n", "1") as process:
             s.dns.send_udp(dns.message.make_query("example.com", "WKS", use_edns=0).to_wire())
             assert json.loads(output(process))["answer"] == ["\\# 905 " + rdata.hex()]
-
-
-@contextlib.contextmanager
-def as_user(uid, gid=65534, groups=()):
-    """Gives the sockets that are opened meanwhile these credentials."""
-    before = os.getgroups()
-    os.setgroups(groups)
-    os.setegid(gid)
-    os.seteuid(uid)
-    try:
-        yield
-    finally:
-        os.seteuid(0)
-        os.setegid(0)
-        os.setgroups(before)
 
 
 @pytest.mark.invariant

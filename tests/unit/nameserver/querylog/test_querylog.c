@@ -50,15 +50,17 @@ static void random_keys_do_not_displace_frequent_ones(void **state)
     assert_in_range(r.counts[slots[1]], 990, 1000);
 }
 
-static bool is_operator(void *arg, int fd)
+static enum operator_verdict say_yes(void *arg, int fd)
 {
-    return true;
+    return OPERATOR_YES;
 }
 
 static void readers_are_limited_and_expire(void **state)
 {
     struct querylog q = {.seed = 1};
-    struct access_client client = {.is_local = true, .operators = &(struct operator_test){.is_operator = is_operator}};
+    struct access_client client = {.is_local = true,
+                                   .operators = &(struct operator_test){.ask = say_yes},
+                                   .verdict = &(enum operator_verdict){OPERATOR_UNSURE}};
     struct buf out = {.limit = 0};
     struct json j = json_begin(&out, false);
     struct writer w = writer_json(&j);

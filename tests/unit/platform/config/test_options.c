@@ -104,6 +104,7 @@ static void access_options_match_the_specification(void **state)
         {"closed", "no", NULL, "yes", "0", "", "maybe", "yes", RELOADS},
         {"tokens", "", NULL, "/t", NULL, NULL, "tokens", "/t", RELOADS},
         {"anonymous", "", NULL, "read=*", NULL, NULL, NULL, "read=*", RELOADS},
+        {"local", "read=*", "write=*", "write=web", NULL, NULL, NULL, "write=web", RELOADS},
     };
     config_check_section(&access_section, OPTIONS(specs), NULL);
 }
