@@ -128,12 +128,12 @@ bool access_reload(struct access_client *c, const struct access_tokens *t);
 /* Returns whether the client has `right`. Only RIGHT_READ and RIGHT_WRITE use `service`, which is compared after
  * label_fold. A glob pattern requires the right to every service that it can match, and NULL is equivalent to "*". */
 bool access_allows(const struct access_client *c, enum access_right right, const char *service);
-/* Returns whether the client of a server without access control would have fewer rights to services than an operator. */
+/* Returns whether access control is off, and only operators may write all services through this interface. */
 bool access_is_limited_by_user(const struct access_client *c);
 /* Explains why a server without access control has refused `right`, and names the remedies. Returns ERR_NOPERM, or
  * ERR_UNAVAILABLE if the client should try again. */
 int access_explain_refusal(const struct access_client *c, enum access_right right, const char *service, struct err *e);
-/* Returns whether the client may drain and undrain everything that is registered from its host under its token's name. */
+/* Returns whether the client may drain everything that is registered from its host under its token's name. */
 bool access_may_drain_own_host(const struct access_client *c);
 bool access_is_operator(const struct access_client *c);       /* See struct operator_test. It disregards tokens. */
 bool access_may_write_some(const struct access_client *c);    /* The client may write at least one service. */

@@ -9,6 +9,7 @@
 import os
 import re
 import select
+import shutil
 import subprocess
 import textwrap
 from pathlib import Path
@@ -37,12 +38,16 @@ COMPANY_SHELL = "umask 077; export {http,https}_proxy=http://127.0.0.1:9"
 PRELUDE = """
 set -o pipefail
 export ROLLCALL_CONFIG=/etc/rollcall/client.conf
-sudo() { "$@"; }
+sudo() { AS_USER= "$@"; }
 rollcalld() {
     [[ $1 = --dev || $1 = -c ]] || set -- -c /etc/rollcall/rollcalld.conf "$@"
     "$ROLLCALLD" "$@"
 }
 redis-cli() { command redis-cli --no-raw "$@"; }
+"""
+# With AS_USER, the server sees an ordinary user. The capability only gives that user the files of the test.
+CLIENT = """#!/bin/sh
+exec ${AS_USER:+setpriv --reuid=65534 --inh-caps=+dac_override --ambient-caps=+dac_override} %s "$@"
 """
 SYSTEMCTL = """#!/bin/sh
 [ "$*" != "reload rollcalld" ] || exec "$ROLLCALLD" --reload "$(cat /run/rollcalld.pid)"
@@ -55,6 +60,10 @@ def normalize(output):
     output = re.sub(r"\bfor (\d+[hms])+", "for AGE", output)
     output = re.sub(r"\b(\d+[hms])+ ago", "AGE ago", output)
     return " ".join(output.split())
+
+
+class Step(str):
+    """A command of a guide, as opposed to one that a test adds."""
 
 
 class Terminal:
@@ -75,6 +84,13 @@ class Terminal:
         self.run(f'{PRELUDE}\nPATH={os.path.dirname(os.environ["ROLLCALL"])}:/usr/local/bin:$PATH')
         self.write("/usr/local/bin/systemctl", SYSTEMCTL)
         self.run(COMPANY_SHELL)
+
+    def require_sudo(self):
+        """Makes the clients in a guide's steps connect as an ordinary user, unless the step has sudo."""
+        for program in os.environ["ROLLCALL"], *filter(None, map(shutil.which, ("redis-cli", "curl", "nc"))):
+            self.write(f"/usr/local/bin/clients/{os.path.basename(program)}", CLIENT % program)
+        self.write("/usr/local/bin/clients/sudo", '#!/bin/sh\nAS_USER= exec "$@"')  # for xargs
+        self.run("PATH=/usr/local/bin/clients:$PATH")
 
     def use_default_client_settings(self):
         """ROLLCALL_CONFIG also hides the local tokens, so this links the build's own directory instead."""
@@ -98,7 +114,8 @@ class Terminal:
         script, log = self.directory / f"{self.count}.sh", self.directory / f"{self.count}.log"
         script.write_text(command, encoding="utf-8")
         print(f"$ {command}")
-        print(f". {self.home / script.name} </dev/null >{self.home / log.name} 2>&1; echo $?", file=self.shell.stdin,
+        print(f"export AS_USER={'yes' if isinstance(command, Step) else ''}; "
+              f". {self.home / script.name} </dev/null >{self.home / log.name} 2>&1; echo $?", file=self.shell.stdin,
               flush=True)
         assert select.select([self.shell.stdout], [], [], TIMEOUT_S)[0], f"{command} does not end"
         status = int(self.shell.stdout.readline())
@@ -118,7 +135,7 @@ class Terminal:
 
     def start(self, command):
         """Runs a command in the background, with its output in the file `job`. stop() ends the latest one."""
-        self.run(f"set -m; {{ {command}\n}} >job 2>&1 & set +m")
+        self.run(type(command)(f"set -m; {{ {command}\n}} >job 2>&1 & set +m"))
 
     def stop(self):
         self.run("kill -- -$!")
@@ -191,7 +208,7 @@ class Guide:
         found = list(steps(document))
         for words in exempt:
             assert any(text.startswith(words) for text, _ in found), f"{document} no longer has {words}"
-        self.pending = [(text, expected) for text, expected in found if not text.startswith(exempt)]
+        self.pending = [(Step(text), expected) for text, expected in found if not text.startswith(exempt)]
 
     def perform_next(self):
         text, expected = self.pending.pop(0)

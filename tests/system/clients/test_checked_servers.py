@@ -24,7 +24,7 @@ MATCH = ("passing", "response received")
 
 def register(s, document, service, id, port):
     """Registers an instance with the checks that the guide gives the service."""
-    [command] = [text for text, _ in steps(document) if text.startswith(f"rollcall register {service} ")]
+    [command] = [text for text, _ in steps(document) if text.startswith(f"sudo rollcall register {service} ")]
     words = shlex.split(command.replace("\\\n", ""))
     s.cli("register", service, ADDRESS, str(port), "--id", id, *words[words.index("--check"):])
     wait_until(lambda: all(c.get("output") for c in instance(s, service, id)["checks"]), what="all checks have run")

@@ -25,7 +25,8 @@ JAVA_APP = """public class App {
                 System.out.println("unknown");
             }
             if (address != null) {
-                Runtime.getRuntime().exec(("rollcall register web " + address + " 80 --id a").split(" ")).waitFor();
+                Runtime.getRuntime().exec(("sudo rollcall register web " + address + " 80 --id a").split(" "))
+                    .waitFor();
                 Thread.sleep(2000);
             }
         }
@@ -46,6 +47,8 @@ def terminal(tmp_path):
 def guide(request, terminal):
     """The document that the test is named after."""
     name = request.node.name.removeprefix("test_").replace("_", "-")
+    if name not in ("readme", "upgrades"):  # The first becomes an ordinary user, and the second is for root.
+        terminal.require_sudo()
     return Guide("README.md" if name == "readme" else f"docs/{name}.md", terminal)
 
 
@@ -110,6 +113,10 @@ def test_readme_after_the_installation(server, tmp_path):
         site.write(f"{site.host.etc}/rollcalld.conf", "")
         site.host.run("id rollcall || useradd --system --no-log-init rollcall; systemctl start rollcalld")
         site.host.run(guide.take("sudo rollcall resolver enable").removeprefix("sudo "))
+        for _ in "ab":
+            register = guide.take("sudo rollcall register").removeprefix("sudo ")
+            terminal.run(f"! {register}", "... use sudo ...")
+            site.host.run(register)
         guide.finish()
 
 
@@ -243,7 +250,7 @@ def test_health_checks(terminal, guide):
     serves(terminal, "orders", "10.0.0.22")
     terminal.start("rollcall agent")
     serves(terminal, "billing", "10.0.0.23")
-    guide.run("rollcall report")
+    guide.run("sudo rollcall report")
     serves(terminal, "worker", "10.0.0.7")
     guide.finish()
 
@@ -270,7 +277,7 @@ def test_load_balancing(terminal, guide):
     terminal.run("ln -s /bin/true /usr/local/bin/nginx && ln -s /bin/true /usr/local/bin/knotc")
     terminal.run("rollcall register web 10.0.0.5 8080")
     terminal.run("rollcall register api 10.0.0.7 80 --ttl 0 --named-port metrics=9090")
-    guide.run("rollcall register web 10.0.0.6")
+    guide.run("sudo rollcall register web 10.0.0.6")
     terminal.wait("dig @127.0.0.1 web.service.local", "... balanced subset of all.web.service.local. ...")
 
     terminal.run("rollcall deregister web 10-0-0-5-8080 && rollcall deregister web 10-0-0-6-8080")
@@ -282,7 +289,7 @@ def test_load_balancing(terminal, guide):
     terminal.write("/etc/haproxy/haproxy.cfg", "defaults\n    mode http\n" + guide.take("frontend"))
     for path, address in (("haproxy/services.cfg", "10.0.0.21"), ("nginx/rollcall.conf", "10.0.0.7"),
                           ("prometheus/rollcall.json", "10.0.0.7:9090")):
-        terminal.start(guide.take("rollcall export"))
+        terminal.start(guide.take("sudo rollcall export"))
         terminal.wait(f"grep {address} /etc/{path}")
         terminal.stop()
     terminal.run("haproxy -c -f /etc/haproxy/haproxy.cfg -f /etc/haproxy/services.cfg")
@@ -345,11 +352,11 @@ def test_operations(terminal, guide):
     terminal.start_server()
     terminal.run("rollcall register web 10.0.0.5 80 --id stable --ttl 0")
     terminal.run("rollcall register web 10.0.0.6 80 --id canary --ttl 0")
-    guide.run("rollcall set web stable --priority")
+    guide.run("sudo rollcall set web stable --priority")
     serves(terminal, "web", "10.0.0.6")
     guide.run("rollcall ls --host")
     serves(terminal, "all.web", "10.0.0.6")
-    guide.run("rollcall drain --host")
+    guide.run("sudo rollcall drain --host")
     serves(terminal, "web", "10.0.0.5 10.0.0.6")
     guide.run("rollcall events")
 
@@ -363,7 +370,7 @@ def test_operations(terminal, guide):
 @pytest.mark.extended
 def test_querying_services(terminal, guide):
     terminal.start_server()
-    terminal.start(guide.take("rollcall register --keep"))
+    terminal.start(guide.take("sudo rollcall register --keep"))
     terminal.wait("dig @127.0.0.1 +short SRV _etcd-server-ssl._tcp.peers.etcd.service.local", "... 2380 ...")
     for words in ("rollcall watch", "redis-cli", "curl"):
         terminal.start(guide.take(words))
@@ -395,6 +402,7 @@ def test_registering_services(terminal, guide):
     terminal.run("ip link add eth0 up type veth peer name peer && ip link set peer up")
     terminal.run("ip address add 192.168.1.20/24 dev eth0 && ip route add default via 192.168.1.1")
     add_network(terminal)
+    terminal.write("/etc/rollcall/rollcalld.conf", guide.take("[access]"))
     terminal.start_server()
     terminal.write("my-server", MY_SERVER)
     for words in ("rollcall run", "rollcall register web"):
@@ -404,7 +412,7 @@ def test_registering_services(terminal, guide):
         serves(terminal, "web", "")
     terminal.run("rollcall register web 10.0.0.5 8080 --ttl 0")
     terminal.run("rollcall register web 10.0.0.6 8080 --ttl 0 --id other")
-    guide.run("rollcall drain web")
+    guide.run("sudo rollcall drain web")
     serves(terminal, "web", "10.0.0.6")
     terminal.run("rollcall deregister web other")
     terminal.start(guide.take("while"))

@@ -8,6 +8,7 @@ import shlex
 import signal
 import socket
 import subprocess
+import sys
 
 import pytest
 
@@ -15,6 +16,7 @@ import browser
 from certificates import Authority
 from fake_engine import FakeEngine
 from http_client import http_request
+from source_tree import source_path
 from waiting import TIMEOUT_S, sometimes, stays
 
 pytestmark = [pytest.mark.seconds(240), pytest.mark.third_party, pytest.mark.costly,
@@ -634,6 +636,41 @@ def test_the_prompt_has_a_command_that_creates_the_token(guarded, tmp_path):
     b.click("[aria-label='Drain web-1']")
     assert follow_prompt() == ["read=*", "write=web"]
     b.wait(lambda: states(b) == {"web-1": "draining"})
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
+def test_refused_action_shows_the_command_for_root(server, chromium):
+    """The browser is root, so the page comes through a relay of an ordinary user."""
+    s = server(options={"access.local": "read=*"})
+    s.call("REGISTER", "web", "127.0.0.5", 80, "ID", "web-1")
+    b = chromium
+    program = ("import encodings.idna, os, signal, sys, tcp_proxy; os.setuid(65534); "
+               "print(tcp_proxy.TcpProxy(('127.0.0.1', int(sys.argv[1]))).address, flush=True); signal.pause()")
+    relay = subprocess.Popen([sys.executable, "-Bc", program, s.http.split(":")[1]], stdout=subprocess.PIPE, text=True,
+                             cwd=source_path("tests/lib/python"))
+
+    def follow_refusal(title):
+        b.wait(lambda: b.texts("#dialog-title") == [title])
+        command = b.texts("#dialog-command")[0]
+        assert command.startswith("sudo rollcall ") and "local = read=* write=web" in answer(b, title)
+        s.cli(*shlex.split(command)[2:])
+
+    try:
+        b.open("about:blank")
+        b.open(f"http://{relay.stdout.readline().strip()}/#/web")
+        for verb, before in ("Drain", "passing"), ("Undrain", "draining"):
+            b.wait(lambda: states(b) == {"web-1": before})
+            b.click(f"[aria-label='{verb} web-1']")
+            follow_refusal(f"Cannot {verb.lower()} web-1")
+        b.wait(lambda: states(b) == {"web-1": "passing"})
+        b.click("[aria-label='Deregister web-1']")
+        answer(b, "Deregister web-1?")
+        follow_refusal("Cannot deregister web-1")
+        b.wait(lambda: states(b) == {})
+    finally:
+        b.open("about:blank")
+        relay.kill()
+        relay.communicate()
 
 
 def test_operator_silences_a_service(guarded):

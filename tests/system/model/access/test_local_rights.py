@@ -4,6 +4,7 @@ request is a process of the user that the test names, or a socket that this user
 import contextlib
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -23,6 +24,7 @@ from resp_client import Error, RespClient
 from rollcall_server import ServerError
 from source_tree import source_path
 from stored_tokens import Admin
+from systemd_host import SystemdHost
 from waiting import TIMEOUT_S, wait_until
 
 pytestmark = [pytest.mark.invariant,
@@ -157,7 +159,8 @@ def test_invalid_rights_name_their_line(server, rights):
                                             ("fd00::1", "::1")])
 def test_no_address_of_the_host_gives_rights(installed, start_network, source, target):
     start_network(1)
-    subprocess.run("ip address replace 10.77.0.1/32 dev lo; ip address add fd00::1/128 dev lo nodad", shell=True, check=True)
+    for address in "10.77.0.1/32", "fd00::1/128":
+        subprocess.run(["ip", "address", "replace", address, "dev", "lo", "nodad"], check=True)
     s = installed(registry="[::1]:0" if ":" in target else "127.0.0.1:0")
     for uid, expected in (65534, b"-NOPERM"), (0, b":"):
         with as_user(uid), socket.create_connection((target, s.registry_port), TIMEOUT_S, (source, 0)) as c:
@@ -282,7 +285,8 @@ def test_lease_client_says_why_and_registers_once_it_may(default_server, public,
     (public / "web.json").write_text('{"service": {"name": "web", "address": "127.0.0.7"}}')
     (public / "web.json").chmod(0o644)
     args = {"run": "run --service web --address 127.0.0.7 --port 8080 --drain-wait 0 -- nc -lk 127.0.0.7 8080",
-            "keep": "register --keep web 127.0.0.7 0", "agent": f"agent --services {public} --engine none"}[client].split()
+            "keep": "register --keep web 127.0.0.7 0",
+            "agent": f"agent --services {public} --engine none"}[client].split()
     log = tmp_path / "log"
 
     def is_served():
@@ -319,7 +323,8 @@ def etc(tmp_path):
     return tmp_path / "etc/rollcall"
 
 
-def test_upgrade_keeps_programs_running_until_the_operator_decides(installed, etc, tmp_path):
+def test_upgrade_keeps_programs_running_until_the_operator_decides(installed, etc, tmp_path, start_network):
+    start_network(1)  # The doctor must not reach this machine's name servers.
     assert "local = write=*" in configure(tmp_path, "3.0.1")
     assert configure(tmp_path, "3.0.1") == "" and (etc / "upgrade.conf").stat().st_mode & 0o777 == 0o644
     s = installed(files={"upgrade.conf": (etc / "upgrade.conf").read_text()})
@@ -334,7 +339,28 @@ def test_upgrade_keeps_programs_running_until_the_operator_decides(installed, et
 @pytest.mark.parametrize("old_version, path, text", [
     ("", "var/other", ""), ("4.0.0", "var/other", ""), ("3.0.1", "var/lib/rollcall/closed", ""),
     *(("3.0.1", "etc/rollcall/rollcalld.conf", text) for text in (
-        "[access]\nclosed = On", "[access]\ntokens = /t", "[access]\nanonymous = read=*", "[registry]\npassword_file = /p"))])
+        "[access]\nclosed = On", "[access]\ntokens = /t", "[access]\nanonymous = read=*",
+        "[registry]\npassword_file = /p"))])
 def test_no_other_installation_opens_the_server(etc, tmp_path, old_version, path, text):
     (tmp_path / path).write_text(text)
     assert configure(tmp_path, old_version) == "" and not (etc / "upgrade.conf").exists()
+
+
+@pytest.mark.third_party
+def test_sample_unit_and_agent_work_as_installed(start_network, tmp_path):
+    unit = Path(source_path("contrib/systemd/web.service")).read_text()
+    with SystemdHost(start_network(1)[0], tmp_path) as host:
+        host.path("/etc/systemd/system/web.service").write_text(re.sub("busybox .*", "nc -lk 8080", unit))
+        host.run(f"""id rollcall || useradd --system --no-log-init rollcall
+            mkdir -p {host.etc}/services.d; printf '[registry]\\nservices_dir =\\n' >{host.etc}/rollcalld.conf
+            echo '{{"service": {{"name": "db", "address": "127.0.0.5"}}}}' >{host.etc}/services.d/db.json
+            systemctl daemon-reload; systemctl start rollcalld; systemctl start rollcall-agent web""")
+
+        def serves(name):
+            return host.run(f"dig @127.0.0.1 +short {name}.service.local") != ""
+
+        line = re.search("local = .*", unit)[0]
+        wait_until(lambda: serves("db") and line in host.run("systemctl show -P StatusText web"))
+        assert not serves("web")
+        host.run(f"printf '[access]\\n{line}\\n' >>{host.etc}/rollcalld.conf; systemctl reload rollcalld")
+        wait_until(lambda: serves("web"))
