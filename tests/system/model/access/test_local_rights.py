@@ -352,8 +352,8 @@ def test_sample_unit_and_agent_work_as_installed(start_network, tmp_path):
     with SystemdHost(start_network(1)[0], tmp_path) as host:
         host.path("/etc/systemd/system/web.service").write_text(re.sub("busybox .*", "nc -lk 8080", unit))
         host.run(f"""id rollcall || useradd --system --no-log-init rollcall
-            mkdir -p {host.etc}/services.d; printf '[registry]\\nservices_dir =\\n' >{host.etc}/rollcalld.conf
-            echo '{{"service": {{"name": "db", "address": "127.0.0.5"}}}}' >{host.etc}/services.d/db.json
+            printf '[registry]\\nservices_dir =\\n' >{host.etc}/rollcalld.conf
+            echo '{{"service": {{"name": "db", "address": "127.0.0.5"}}}}' >/etc/rollcall/services.d/db.json
             systemctl daemon-reload; systemctl start rollcalld; systemctl start rollcall-agent web""")
 
         def serves(name):
