@@ -97,13 +97,14 @@ static int find_socket(const struct sockaddr_storage *from, const struct sockadd
     copy_endpoint(from, request.body.id.idiag_src, &request.body.id.idiag_sport);
     copy_endpoint(to, request.body.id.idiag_dst, &request.body.id.idiag_dport);
 
-    int fd = socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_SOCK_DIAG);
+    static _Thread_local int fd = -1; /* It stays open, because opening it costs more than the lookup. */
+    if (fd < 0)
+        fd = socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_SOCK_DIAG);
     if (fd < 0)
         return ERR_IO;
     ssize_t len = -1;
     if (send(fd, &request, sizeof(request), 0) == (ssize_t)sizeof(request))
         len = recv(fd, &reply, sizeof(reply), 0); /* The kernel has replied when send returns. */
-    close(fd);
     if (len < 0)
         return ERR_IO;
     if (len != (ssize_t)sizeof(reply) || reply.header.nlmsg_type != SOCK_DIAG_BY_FAMILY)
