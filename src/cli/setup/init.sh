@@ -38,6 +38,34 @@ its present token:
     sudo rollcall cluster invite --host NAME --write SERVICES | ssh HOST sudo rollcall cluster join"
 }
 
+# The status is 1 for any invalid service file.
+preview_agent() { timeout 30 rollcall agent --dry-run --json "${client_options[@]}" "$@" 2>/dev/null || :; }
+
+# Prints the services of which the agent will skip a container. The backup adds those of an engine that only the agent's
+# unit names.
+list_unroutable_services() {
+    ! has_identity && is_active rollcall-agent || return 0
+    preview_agent --routable-only >"$tmp/routable.json"
+    { preview_agent && { ! is_standalone || cat "$tmp/backup.json"; }; } |
+        jq -rs --slurpfile kept "$tmp/routable.json" "$jq_authors"'
+            def endpoint: {name: (.service // .name), address, port};
+            [.[] | (arrays[], (objects | .services[]? | select(is_of_local_agent))) | select(is_container) | endpoint]
+            - [$kept[][] | endpoint] | map(.name) | unique | join(" ")'
+}
+
+confirm_loss_of_bridge_addresses() {
+    local skipped drained='' text="On another host, the address of a container bridge leads to a different container."
+    skipped=$(list_unroutable_services)
+    ! is_standalone || is_restoring || drained=$(list_bridged_instances | cut -d ' ' -f 1 | sort -u | xargs)
+    [ -z "$skipped" ] || text+="
+The agent will therefore take containers out of DNS, which belong to: $skipped
+  To keep them, publish their ports first. If only this host uses them, label them rollcall.address=container."
+    [ -z "$drained" ] || text+="
+The cluster will therefore drain instances, which belong to: $drained
+  Register them with this host's address and a published port. If only this host uses them, end the drains afterwards."
+    [ -z "$skipped$drained" ] || confirm "$text"
+}
+
 # A token file is local, so the other nodes accept its tokens only if the store has them too.
 store_local_tokens() {
     local tokens token secret rights
@@ -129,7 +157,7 @@ check_ca_is_kept() {
 }
 
 create_credentials() {
-    is_active rollcall-agent || choose_routable_only # init keeps what the standalone server has.
+    choose_routable_only
     note_enabled_clients
     save_identity
     # Installing the present files again repairs their modes.
@@ -231,6 +259,7 @@ command_init() {
     check_resolver_options
     [ -n "$is_dry_run" ] || resume_standalone
     check_standalone
+    confirm_loss_of_bridge_addresses
 
     [ -z "$backup_file" ] || begin_rebuild
     ensure "mark this host as the first server, $name=$address" put "$founder" 644 <<<"$name"

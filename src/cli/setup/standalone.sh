@@ -73,6 +73,17 @@ read_standalone() {
 # Prints the services in $tmp/backup.json that have an instance for which the jq expression is true.
 services_in_backup() { jq -r "[.services[]? | select($1) | .name] | unique[]" "$tmp/backup.json"; }
 
+# Prints SERVICE ID for the instances in $tmp/backup.json that have an address on one of this host's container bridges.
+# The agent decides about its own containers.
+list_bridged_instances() {
+    jq -r '[.services[]?.address | splits(",") | select(test("^[0-9.]+$|:"))] | unique[] | "route get \(.)"' \
+        "$tmp/backup.json" | { ip -force -batch - 2>/dev/null || :; } |
+        awk '!/ via / && / dev ((docker|podman|cni-podman)[0-9]+|br-[0-9a-f]+) / { print $1 }' >"$tmp/bridged"
+    jq -r --rawfile bridged "$tmp/bridged" "$jq_authors"'($bridged | split("\n")) as $addresses | .services[]?
+        | select((.address | IN(splits(","); $addresses[])) and (is_container and is_of_local_agent | not))
+        | "\(.name) \(.id)"' "$tmp/backup.json"
+}
+
 # list_instances CLIENT SERVICE...: prints a JSON object for each instance, with the additional member `service`.
 list_instances() {
     local service
@@ -103,7 +114,10 @@ send_reports() { # CLIENT
 # Makes the instances in etcd those of $tmp/backup.json, and renews their leases.
 copy_instances() {
     local service id
-    jq '{services: (.services // [])}' "$tmp/backup.json" >"$tmp/wanted.json"
+    list_bridged_instances >"$tmp/drained"
+    jq --rawfile drained "$tmp/drained" '($drained | split("\n")) as $ids | {services: (.services // [])
+        | map(if "\(.name) \(.id)" | IN($ids[]) then .draining = true else . end)}' \
+        "$tmp/backup.json" >"$tmp/wanted.json"
     as_private_admin export >"$tmp/copied.json" || return
     # An import changes everything else, but does not end a drain.
     jq -r '.services[] | [.name, .id, .draining] | @tsv' "$tmp/wanted.json" | sort >"$tmp/wanted"

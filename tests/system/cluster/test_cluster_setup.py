@@ -9,6 +9,7 @@ import pytest
 
 import hosts
 import tools
+from fake_engine import FakeEngine
 from fake_systemd_host import create_servers
 from source_tree import source_path
 from waiting import wait_until
@@ -169,6 +170,47 @@ def test_a_standalone_server_gains_a_second_host_with_two_commands(boot):
 
     a.run("rollcall cluster leave --yes; systemctl is-enabled rollcall-agent; systemctl is-active rollcall-agent")
     app.run("rollcall cluster leave; ! systemctl is-active rollcall-agent")
+
+
+@pytest.fixture
+def docker_host(boot):
+    """Yields a standalone server's host, and the engine of its agent. The engine has two containers that can stay."""
+    [a] = boot("a")
+    a.run("ip link add docker0 up type bridge; ip address add 172.17.0.1/16 dev docker0")
+    with FakeEngine(a.path("/run/docker.sock")) as engine:
+        for name, more, options in [("published", {}, {"published": ("0.0.0.0", 8080), "address": "172.17.0.4"}),
+                                    ("labelled", {"rollcall.address": "container"}, {"address": "172.17.0.3"})]:
+            engine.run(name, {"rollcall.service": name, **more}, health="healthy", **options)
+        start_standalone_server(a)
+        a.run("rollcall register lan 10.77.0.99 80 --ttl 0")
+        wait_until(lambda: author_of(a, "published") and author_of(a, "labelled"))
+        yield a, engine
+
+
+def drains_of(server, service):
+    return [instance["draining"] for instance in json.loads(server.run(f"rollcall ls --json {service}").stdout)]
+
+
+def test_init_asks_before_it_takes_bridge_addresses_out_of_dns(docker_host):
+    a, engine = docker_host
+    engine.run("hidden", {"rollcall.service": "hidden"}, health="healthy", address="172.17.0.2")
+    a.run("rollcall register manual 172.17.0.9 80 --ttl 0")
+    wait_until(lambda: author_of(a, "hidden"))
+    init = f"rollcall cluster init a={a.address}"
+    refusal = a.refusal(init)
+    assert re.findall("belong to: (.*)", refusal) == ["hidden", "manual"] and "add --yes" in refusal
+    assert not a.path(a.state).exists() and author_of(a, "hidden") and a.resolve(a, "manual") == ["172.17.0.9"]
+
+    a.run(f"{init} --yes")
+    wait_until(lambda: not author_of(a, "hidden"))
+    assert a.resolve(a, "manual") == [] and a.resolve(a, "lan") == ["10.77.0.99"]
+    assert [drains_of(a, service) for service in ("manual", "published", "labelled")] == [[True], [False], [False]]
+
+
+def test_init_asks_nothing_about_containers_that_stay(docker_host):
+    a, _ = docker_host
+    assert "bridge" not in a.run(f"rollcall cluster init a={a.address}").stderr
+    assert [drains_of(a, service) for service in ("lan", "published", "labelled")] == [[False]] * 3
 
 
 @pytest.mark.parametrize("has_quorum", [True, pytest.param(False, marks=pytest.mark.soak)])
