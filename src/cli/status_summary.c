@@ -260,7 +260,6 @@ static const struct fault {
     {"consul_import_stalled", "the import from Consul is stalled"},
     {"import_stalled", "the import from etcd is stalled"},
     {"export_stalled", "the export to etcd is stalled"},
-    {"consul_id_conflict", "two hosts use one Consul ID"},
 };
 
 static void warn_of_faults(struct summary *s)

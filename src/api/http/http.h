@@ -172,6 +172,7 @@ struct http_server {
     const char *node_address;      /* this server's IP address, such as "10.0.0.5" */
     const struct node_list *nodes; /* NULL on a standalone server */
     bool has_agent_per_host;       /* see consul/nodes.h */
+    bool are_guests_local;         /* its containers and virtual machines share this host's agent */
     struct rng rng;                /* for timeout jitter */
     struct http_ids *ids;          /* the creator of this struct frees `ids` and `cache` */
     struct http_cache *cache;
@@ -184,7 +185,7 @@ struct http_server {
     struct http_app app;
     void (*on_conflict)(struct http_server *s, const struct http_conflict *conflict); /* may be NULL */
     /* Returns true if the address is behind a bridge for this host's containers or virtual machines. May be NULL. */
-    bool (*is_guest_address)(struct http_server *s, const char *address);
+    bool (*is_guest_address)(const struct http_server *s, const char *address);
 };
 
 /* Call after every registry change. Updates the revisions behind the indexes and the ID index.

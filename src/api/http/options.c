@@ -96,8 +96,8 @@ static const struct option options[] = {
     {"http", "agent_per_host", &option_choice, AT(agent_per_host), .value = "auto", .words = agent_per_host_words,
      .sharing = OPTION_SHARED,
      .help = "Whether each host that calls the Consul API is an agent of its own, with its own IDs and listings. With "
-             "no, each server is one agent, as programs that share a Consul agent expect. The value auto means yes in "
-             "a cluster. On a standalone server it means no, with a warning when two hosts use the same ID."},
+             "no, each server is one agent, as programs that share a Consul agent expect. The value auto means yes, "
+             "except that the containers and virtual machines on a standalone server's own host share its agent."},
     {"http", "clients", &option_count, AT(clients), .value = "2000", .min = 1, .max = 1000000,
      .help = "Maximum number of HTTP connections, plus one eighth for new clients. At the limit, the server closes "
              "unauthenticated connections first, then those of the token that has the most."},

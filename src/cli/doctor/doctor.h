@@ -166,7 +166,7 @@ void doctor_certificates(struct doctor *d); /* says which certificates need a re
 void doctor_access(struct doctor *d);       /* warns if every local user may change all services */
 void doctor_backup(struct doctor *d);       /* warns if the enabled timer has written no backup for days */
 void doctor_cluster(struct doctor *d);      /* finds a server's lost address, and an unfinished restore */
-void doctor_consul(struct doctor *d);       /* warns of a stalled import, and of hosts that use the same ID */
+void doctor_consul(struct doctor *d);       /* warns of a stalled or filtered import */
 void doctor_address(struct doctor *d);      /* suggests a better address than one that was kept at an upgrade */
 void doctor_agents(struct doctor *d);       /* says what the agents report on their hosts */
 void doctor_services(struct doctor *d);     /* says why services fail or are hidden, and how URLs must spell them */

@@ -548,18 +548,6 @@ static void check_filtered_import(struct doctor *d)
     doctor_report(d, DOCTOR_WARNING, "Consul's ACLs hide nodes or services from the import, so these are not served");
 }
 
-static void check_id_conflict(struct doctor *d)
-{
-    char conflict[ERR_TEXT_MAX];
-    doctor_info(d, "consul_id_conflict", conflict, sizeof(conflict));
-    if (conflict[0] == '\0')
-        return;
-    doctor_advise_config(d, "reload");
-    buf_puts(&d->advice, "# Use no instead if the clients are containers that are meant to share one agent.\n"
-                         "[http]\nagent_per_host = yes\n");
-    doctor_report(d, DOCTOR_WARNING, "Consul clients on two hosts use the same ID: %s", conflict);
-}
-
 void doctor_access(struct doctor *d)
 {
     char origin[ERR_TEXT_MAX];
@@ -578,7 +566,6 @@ void doctor_consul(struct doctor *d)
     check_stall(d, "consul_import_stalled", "the import of services from Consul",
                 "Check Consul and the options in [consul]. If the migration is complete, remove [consul] import.\n");
     check_filtered_import(d);
-    check_id_conflict(d);
 }
 
 void doctor_etcd(struct doctor *d)

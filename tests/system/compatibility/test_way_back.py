@@ -12,6 +12,7 @@ import pytest
 import store_file
 from agent_site import put
 from cli_process import CliProcess
+from http_client import http_request
 from listing import listed
 from ports import free_port
 from record_samples import fill
@@ -78,6 +79,36 @@ def test_every_kind_of_record_survives_the_way_back_and_a_second_upgrade(start_s
         for s in servers:
             wait_until(lambda: contents(s) == expected)
     assert_nothing_was_rejected(servers)
+
+
+@pytest.mark.parametrize("registers_again", [False, True])
+def test_consul_clients_keep_their_instances_after_an_upgrade(server, previous_release, registers_again):
+    s = server(programs=previous_release, options=SQLITE, **fixed_ports())
+    clients = {"web": "10.0.0.1", "web:a": "10.0.0.2", "Web 3": "10.0.0.3", "web-local": "127.0.0.1"}
+
+    def call(service_id, path, body=None, method="PUT"):
+        status, *_, text = http_request(s, method, f"/v1/agent/{path}".replace(" ", "%20"), body and json.dumps(body),
+                                        None, {"X-Forwarded-For": clients[service_id]})
+        assert status == 200
+        return text
+
+    def register_all():
+        for service_id, address in clients.items():
+            call(service_id, "service/register",
+                 {"Name": "web", "ID": service_id, "Address": address, "Port": 80, "Check": {"TTL": "1h"}})
+
+    register_all()
+    ids = sorted(row["id"] for row in listed(s, "web"))
+    install(CURRENT, [s])
+    if registers_again:
+        register_all()
+    assert sorted(row["id"] for row in listed(s, "web")) == ids
+    for service_id, address in clients.items():
+        assert list(json.loads(call(service_id, "services", method="GET"))) == [service_id]
+        call(service_id, f"check/pass/service:{service_id}")
+        assert s.query_records(s.name("web")) == [address]
+        call(service_id, f"service/deregister/{service_id}")
+    assert listed(s, "web") == []
 
 
 def test_previous_release_restores_a_backup(server, previous_release, tmp_path):

@@ -32,6 +32,20 @@ static bool works_on_other_host(const struct http_call *call, const struct insta
     return !consul_is_on_agent(call, i) && !consul_has_agent_address(call, i);
 }
 
+/* Reports that the deregistration of `i` is ignored, unless that is critical. */
+static void report_conflict(const struct http_call *call, const struct instance *i)
+{
+    struct http_server *s = call->server;
+    if (s->on_conflict == NULL || i->verdict.state == STATE_CRITICAL || i->verdict.state == STATE_LOST)
+        return;
+    char id[HTTP_ID_MAX];
+    const struct http_conflict conflict = {.service = i->service->name,
+                                           .id = http_service_id(i, id),
+                                           .registered_by = consul_registrant_host(s, i),
+                                           .caller = consul_client_host(call)};
+    s->on_conflict(s, &conflict);
+}
+
 /* Deregisters the instance whose ServiceID is in the path, and responds when it runs again with the result. As in
  * Consul, deregistering an ID that the agent lacks succeeds. */
 enum http_outcome consul_deregister(struct http_call *call)
@@ -44,11 +58,9 @@ enum http_outcome consul_deregister(struct http_call *call)
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
         return http_deny(call, RIGHT_WRITE, i->service->name);
     if (works_on_other_host(call, i)) {
-        consul_report_conflict(call, i);
+        report_conflict(call, i);
         return consul_respond_ok(call, false);
     }
-    if (!call->server->has_agent_per_host && http_ids_knows_client(call)) /* An operator's host registers nothing. */
-        consul_report_conflict(call, i);
     prepare_event(call, EVENT_DEREGISTER, i);
     return HTTP_EVENT;
 }

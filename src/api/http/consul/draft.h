@@ -64,8 +64,6 @@ enum consul_write_kind { CONSUL_AGENT, CONSUL_NO_BODY, CONSUL_CATALOG };
  * `prepare` is called again after a conflict. If it sets no service, the request succeeds without a change. */
 enum http_outcome consul_run_registration(struct http_call *call, enum consul_write_kind kind,
                                           consul_prepare_fn *prepare);
-/* Reports that the request is about to remove or replace `i`, unless that has failed or is the calling host's own. */
-void consul_report_conflict(const struct http_call *call, const struct instance *i);
 enum http_outcome consul_fail_draft(struct http_call *call, const struct consul_draft *d); /* responds with d->error */
 /* Responds with a failed event's message: 400 for an invalid request or a limit, 404 for an unknown instance, and
  * otherwise 500. */

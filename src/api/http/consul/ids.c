@@ -534,11 +534,6 @@ struct instance *http_ids_check_or_sole(const struct http_call *call, const char
 
 /* ── nodes ── */
 
-bool http_ids_knows_client(const struct http_call *call)
-{
-    return first_entry(call->server->ids, ENTRY_NODE, consul_client_id(call)) != NULL;
-}
-
 struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node)
 {
     struct consul_id_entry *e = first_entry(ids, ENTRY_AGENT, node);

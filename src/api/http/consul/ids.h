@@ -43,8 +43,6 @@ struct instance *http_ids_check_or_sole(const struct http_call *call, const char
  * http_ids_service. */
 struct instance *http_ids_replaced(const struct http_call *call, const char *node, const char *service_id,
                                    const char *address, const char *port);
-/* Returns true if the calling host is known to have registered an instance. */
-bool http_ids_knows_client(const struct http_call *call);
 /* Returns an instance that is bound to a cluster node or that a local Consul client registered there, or NULL. */
 struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node);
 /* Returns the newest instance of an external node, or of a host that is not a server, or NULL. As in Consul, the name

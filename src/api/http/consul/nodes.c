@@ -68,6 +68,12 @@ static const char *host_at(const struct http_server *s, const char *address)
     return address;
 }
 
+/* Returns true if a client at this address belongs to the agent of the server that it calls. */
+static bool is_local_client(const struct http_server *s, const char *address)
+{
+    return host_is_loopback(address) || (s->are_guests_local && s->is_guest_address(s, address));
+}
+
 /* ── the caller ── */
 
 /* Copies the first address of an X-Forwarded-For header in its canonical spelling. Returns false if the header does not
@@ -123,7 +129,7 @@ void consul_identify_client(struct http_call *call)
     const struct http_request *request = call->request;
     if (request->forwarded_for == NULL || !parse_forwarded_for(request->forwarded_for, call->client))
         CSTR_COPY(call->client, cstr_or_empty(request->peer));
-    if (host_is_loopback(call->client))
+    if (is_local_client(call->server, call->client))
         call->client[0] = '\0';
     call->guest[0] = '\0';
     if (is_from_guest(call))
@@ -183,7 +189,7 @@ const char *consul_registrant_host(const struct http_server *s, const struct ins
     const char *address = consul_keeper_address(i->spec);
     if (address == NULL)
         address = attribute_text(i->spec, ATTRIBUTE_CLIENT);
-    if (address == NULL || host_is_loopback(address))
+    if (address == NULL || is_local_client(s, address))
         return server_of(s, i);
     return host_at(s, address);
 }

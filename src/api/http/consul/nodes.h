@@ -4,7 +4,7 @@
  * Consul's clients assume one agent per host. With [http] agent_per_host, each calling host is therefore an agent, and
  * otherwise each server is. A host goes by the name of the server that runs on it, or else by its IP address.
  * A guest, which is a container or virtual machine behind a bridge of a cluster node, goes by ADDRESS@NODE, because the
- * guests of other nodes have the same addresses.
+ * guests of other nodes have the same addresses. By default, those of a standalone server belong to its host.
  *
  *     instance                         node                            agent with agent_per_host
  *     from catalog/register            the one that the request names  none

@@ -92,21 +92,6 @@ enum http_outcome consul_fail_draft(struct http_call *call, const struct consul_
     return http_fail(call, d->status != 0 ? d->status : 400, "%s", d->error.text);
 }
 
-void consul_report_conflict(const struct http_call *call, const struct instance *i)
-{
-    struct http_server *s = call->server;
-    const char *registered_by = consul_registrant_host(s, i);
-    bool has_failed = i->verdict.state == STATE_CRITICAL || i->verdict.state == STATE_LOST;
-    if (s->on_conflict == NULL || has_failed || strcmp(registered_by, consul_client_host(call)) == 0)
-        return;
-    char id[HTTP_ID_MAX];
-    const struct http_conflict conflict = {.service = i->service->name,
-                                           .id = http_service_id(i, id),
-                                           .registered_by = registered_by,
-                                           .caller = consul_client_host(call)};
-    s->on_conflict(s, &conflict);
-}
-
 /* Builds the draft and returns HTTP_EVENT to register it, or responds with an error. Notes the previous holder of the
  * ServiceID in call->state for next_step to remove, unless the registration updates it or a service file defines it. */
 static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
@@ -125,9 +110,6 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
 
     if (consul_draft_build(d, call, &spec) != 0)
         return consul_fail_draft(call, d);
-    bool displaces = d->old != NULL && d->node == NULL && !spec_same_endpoint(d->old->spec, spec);
-    if (displaces && !call->server->has_agent_per_host)
-        consul_report_conflict(call, d->old);
 
     bool is_update = d->old != NULL && d->old == registry_find(registry, d->service, spec->id);
     r->has_old = d->old != NULL && !is_update && registry_file(registry, d->old) == NULL;

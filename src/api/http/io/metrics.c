@@ -14,7 +14,6 @@ static const struct metric rows[] = {
     {"http_requests", "rollcall_http_requests_total", "HTTP requests received.", AT(requests)},
     {"http_waiting", "rollcall_http_watchers", "Blocking queries and event streams waiting for a change.", AT(waiting)},
     {"http_streams", NULL, "Open event streams.", AT(streams)},
-    {"consul_id_conflict", NULL, "Latest conflict of two hosts over a Consul ID within a day, or empty.", AT(conflict)},
     {NULL, "rollcall_http_responses_total", "HTTP responses by status class.", METRIC_FAMILY},
     {"http_replies_2xx", "code=2xx", "Successful responses.", AT(by_class[2])},
     {"http_replies_3xx", "code=3xx", "Redirects and Not Modified responses.", AT(by_class[3])},

@@ -23,8 +23,7 @@
 #include "platform/sys/random.h"
 #include "model/registry/setting/value.h"
 
-#define MEMORY_LIMIT      12288 /* libmicrohttpd's buffer per connection, in bytes; the request headers must fit */
-#define CONFLICT_SHOWN_MS (24 * 60 * 60 * 1000) /* how long INFO shows a conflict, which need not recur */
+#define MEMORY_LIMIT 12288 /* libmicrohttpd's buffer per connection, in bytes; the request headers must fit */
 
 /* ── libmicrohttpd ── */
 
@@ -140,9 +139,9 @@ void httpd_setting_changed(struct httpd *h, const struct registry_setting *setti
 
 /* ── hosts that use the same Consul ID ── */
 
-static bool is_guest_address(struct http_server *s, const char *address)
+static bool is_guest_address(const struct http_server *s, const char *address)
 {
-    const struct httpd *h = CONTAINER_OF(s, struct httpd, server);
+    const struct httpd *h = (const void *)((const char *)s - offsetof(struct httpd, server));
     struct address a;
     if (address_parse(address, &a, NULL) != 0)
         return false;
@@ -150,29 +149,13 @@ static bool is_guest_address(struct http_server *s, const char *address)
     return hostnet_is_guest(h->hostnet, &ip);
 }
 
-/* Returns true if the server is one agent for all hosts, and the operator has not chosen that. */
-static bool warns_of_conflicts(const struct httpd *h)
-{
-    return !h->server.has_agent_per_host && h->config->agent_per_host == AGENT_PER_HOST_AUTO;
-}
-
 static void on_conflict(struct http_server *s, const struct http_conflict *c)
 {
-    struct httpd *h = CONTAINER_OF(s, struct httpd, server);
-    const char *impact = "the deregistration is ignored, because the instance has not failed";
-    const char *remedy = "if it must go, use `rollcall deregister`";
-    if (warns_of_conflicts(h)) {
-        snprintf(h->conflict, sizeof(h->conflict), "%s has displaced the instance of %s that %s registered", c->caller,
-                 c->service, c->registered_by);
-        h->conflict_until_ms = s->time->mono_ms + CONFLICT_SHOWN_MS;
-        impact = "the instance is removed or replaced";
-        remedy = "if these are different hosts, set [http] agent_per_host = yes";
-    } else if (!s->has_agent_per_host) {
-        return;
-    }
     if (log_admit("service", c->service))
         log_event(LOG_LEVEL_WARN, "consul_id_conflict", "service", c->service, "id", c->id, "registered_by",
-                  c->registered_by, "client", c->caller, "impact", impact, "remedy", remedy, NULL);
+                  c->registered_by, "client", c->caller, "impact",
+                  "the deregistration is ignored, because the instance has not failed", "remedy",
+                  "if it must go, use `rollcall deregister`", NULL);
 }
 
 /* ── event loop iteration ── */
@@ -332,10 +315,8 @@ void httpd_configure(struct httpd *h, const struct module_settings *settings)
     h->server.names[0] = (struct http_names){c->dns.domains, c->dns.n_domains};
     h->server.names[1] = (struct http_names){h->config->names, h->config->n_names};
     h->server.datacenter = h->config->datacenter;
-    if (h->config->agent_per_host == AGENT_PER_HOST_AUTO)
-        h->server.has_agent_per_host = h->server.nodes != NULL;
-    else
-        h->server.has_agent_per_host = h->config->agent_per_host == AGENT_PER_HOST_YES;
+    h->server.has_agent_per_host = h->config->agent_per_host != AGENT_PER_HOST_NO;
+    h->server.are_guests_local = h->config->agent_per_host == AGENT_PER_HOST_AUTO && h->server.nodes == NULL;
     httpd_set_tokens(h, h->server.tokens); /* Client certificates are verified again. */
 }
 
@@ -358,6 +339,4 @@ void httpd_counts(const struct httpd *h, struct httpd_counts *out)
     out->buffered = h->admission.bytes;
     out->cached = http_cache_bytes(h->server.cache);
     out->waiting = h->waiters.n;
-    if (h->server.time->mono_ms < h->conflict_until_ms && warns_of_conflicts(h))
-        out->conflict = h->conflict;
 }

@@ -75,7 +75,6 @@ struct httpd_counts {
     uint64_t open, waiting, streams;       /* gauges: connections, requests waiting for a change, and streams */
     uint64_t cached;                       /* bytes in the response cache */
     uint64_t buffered, over_memory; /* bytes that count against ADMISSION_BYTES_MAX, and connections closed for it */
-    const char *conflict;           /* describes a recent conflict over a Consul ID, or NULL; the server owns it */
 };
 void httpd_counts(const struct httpd *h, struct httpd_counts *out);
 

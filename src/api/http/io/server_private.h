@@ -92,9 +92,7 @@ struct httpd {
     struct map pending;
     struct list connections, exchanges, deferred, handshaking;
     uint64_t last_id;
-    char conflict[ERR_TEXT_MAX]; /* the latest one between hosts that use the same Consul ID */
-    uint64_t conflict_until_ms;  /* monotonic */
-    int hangups;                 /* epoll descriptor that reports only client disconnects */
+    int hangups; /* epoll descriptor that reports only client disconnects */
     ev_io on_hangup;
     bool must_run; /* a connection was added, resumed or shut down, so MHD_run is due */
     bool is_paused, is_finishing;

@@ -9,14 +9,14 @@ import pytest
 import consul_hosts
 import store_file
 from capabilities import need_namespaces
-from certificates import reload
 from consul_hosts import ADDRESSES, EXPORTER, SHARED_IDS, TTL, parsed, passing
 from hosts import named
 from http_client import http_request
 from listing import listed
 from waiting import wait_until
 
-PER_HOST = {"http.agent_per_host": "yes"}
+ONE_AGENT = "[http]\nagent_per_host = no\n"
+STORED = {"store.type": "sqlite", "store.path": "{directory}/store.db"}
 TOKENS = "web web-12345678 read=* write=web\nother other-123456 read=* write=other\nall all-12345678 write=*\n"
 WEB, OTHER, ALL = (line.split()[1] for line in TOKENS.splitlines())
 
@@ -52,7 +52,7 @@ def access(tmp_path):
 
 
 def test_hosts_of_a_standalone_server(server):
-    call = caller(server(options=PER_HOST))
+    call = caller(server())
     for ids in SHARED_IDS:
         consul_hosts.hosts_share_an_id(call, *ids)
     consul_hosts.hosts_list_only_their_own(call)
@@ -73,7 +73,7 @@ def test_hosts_of_a_cluster_call_any_node(cluster):
 
 
 def test_the_servers_own_host_is_one_more_agent(server):
-    s = server(options=PER_HOST)
+    s = server()
     call = caller(s)
     register(call, 0, at=3)
     assert call(1, "GET", "agent/services")[1] == {}
@@ -89,7 +89,7 @@ def test_the_servers_own_host_is_one_more_agent(server):
 
 
 def test_a_client_whose_address_has_changed(server):
-    s = server(options=PER_HOST)
+    s = server()
     call = caller(s)
     register(call, 1)
     for is_drained in "true", "false":
@@ -119,7 +119,7 @@ def test_a_client_whose_address_has_changed(server):
 
 
 def test_another_host_cannot_remove_an_instance_that_is_starting(server):
-    s = server(options=PER_HOST)
+    s = server()
     call = caller(s)
     register(call, 1, Check={"TTL": "1h"})
     for _state in "starting", "critical":
@@ -131,7 +131,7 @@ def test_another_host_cannot_remove_an_instance_that_is_starting(server):
 
 
 def test_a_host_learns_that_it_has_lost_its_instance(server):
-    s = server(options=PER_HOST)
+    s = server()
     call = caller(s)
     for n in 1, 2:
         register(call, n)
@@ -175,13 +175,13 @@ def test_containers_of_two_nodes_have_the_same_address(cluster, start_network):
 
 
 def test_instances_of_an_earlier_release_keep_working(server):
-    s = server(config="", options={"store.type": "sqlite", "store.path": "{directory}/store.db"})
+    s = server(config=ONE_AGENT, options=STORED)
     call = caller(s)
     for n in ADDRESSES:
         register(call, n, ID=f"web:{n}")
     s.stop()
     store_file.omit_additions_of_1_2(s.path("store.db"))
-    s.write("rollcalld.conf", "[http]\nagent_per_host = yes\n")
+    s.write("rollcalld.conf", "")
     s.start()
     register(call, 1, ID="web:1")
     register(call, 1, ID="web:2", Port=81)
@@ -194,7 +194,7 @@ def test_instances_of_an_earlier_release_keep_working(server):
 
 
 def test_another_token_cannot_capture_a_hosts_id(server, access):
-    s = server(options={**PER_HOST, **access})
+    s = server(options=access)
     web, other = caller(s, token=WEB), caller(s, token=OTHER)
     register(other, 2, at=1, Name="other")
     register(web, 1)
@@ -208,31 +208,40 @@ def test_another_token_cannot_capture_a_hosts_id(server, access):
     assert (passing(web, "db"), sorted(passing(web, "other"))) == ([], [1, 3])
 
 
-def test_a_standalone_server_is_one_agent_and_warns(server):
-    s = server(config="")
+def test_maintenance_drains_only_the_calling_host(server):
+    s = server(options={"registry.services_address": ADDRESSES[3]})
     call = caller(s)
-
+    register(call, 0, at=3)
     register(call, 1)
-    register(call, 1, Port=81)
-    assert call(3, "PUT", "agent/service/deregister/web-80")[0] == 200  # An operator may do this.
-    register(call, 1, Check={"TTL": "1h"})
-    assert call(1, "PUT", "agent/check/fail/service:web-80")[0] == 200
-    register(call, 2)  # A new container replaces one that has failed.
-    assert ports(s) == [80] and "consul_id_conflict" not in s.log() and "same ID" not in s.doctor()
+    assert call(1, "PUT", "agent/maintenance?enable=true")[0] == 200
+    assert passing(call, "web") == [3]
 
-    assert call(2, "PUT", "agent/check/pass/service:web-80")[0] == 200
+
+def test_a_server_can_be_one_agent(server):
+    call = caller(server(config=ONE_AGENT))
     register(call, 1)
-    assert passing(call, "web") == [1] and "agent_per_host = yes" in s.doctor()
-    assert "same ID" in s.doctor()
-    s.wait_log(f"event=consul_id_conflict service=web id=web-80 registered_by={ADDRESSES[2]} client={ADDRESSES[1]}")
-    register(call, 2, ID="task")
-    assert call(1, "PUT", "agent/service/deregister/task")[0] == 200
-    s.wait_log("event=consul_id_conflict service=web id=task")
-
-    s.write("rollcalld.conf", "[http]\nagent_per_host = yes\n")
-    reload(s)
     register(call, 2)
-    assert sorted(passing(call, "web")) == [1, 2] and "same ID" not in s.doctor()
+    assert passing(call, "web") == [2]
+    assert call(3, "PUT", "agent/service/deregister/web-80")[0] == 200
+    assert passing(call, "web") == []
+
+
+def test_containers_share_the_agent_of_a_standalone_server(server, start_network):
+    def register_container(address):
+        body = json.dumps({"Name": "web", "ID": "web-80", "Address": address, "Port": 80})
+        assert http_request(s, "PUT", "/v1/agent/service/register", body, None, {"X-Forwarded-For": address})[0] == 200
+
+    with start_network(1)[0] as host:
+        host.run("ip", "link", "add", "docker0", "up", "type", "bridge")
+        host.run("ip", "address", "add", "172.17.0.1/16", "dev", "docker0")
+        s = server(config=ONE_AGENT, options=STORED)
+        register_container("172.17.0.2")  # This records the container's address as the client.
+        s.write("rollcalld.conf", "")
+        s.restart()
+        for address in "172.17.0.3", "172.17.0.4":
+            assert list(caller(s)(0, "GET", "agent/services")[1]) == ["web-80"]
+            register_container(address)
+            assert [(i["id"], i["address"]) for i in listed(s, "web")] == [("web-80", address)]
 
 
 def test_the_node_of_an_agents_instance_is_its_host(server, start_agent, tmp_path):

@@ -63,7 +63,7 @@ def site(tmp_path):
 
 def start_rollcalld(server):
     return server(http=f"{SERVER}:8500", registry=f"{SERVER}:5380",
-                  options={"http.agent_per_host": "yes", "http.insecure": "yes", "registry.insecure": "yes"})
+                  options={"http.insecure": "yes", "registry.insecure": "yes"})
 
 
 def start_consul(site, n, *args):
