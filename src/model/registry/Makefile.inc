@@ -49,6 +49,8 @@ libregistry_a_SOURCES = \
 	src/model/registry/instance.h \
 	src/model/registry/kv.c \
 	src/model/registry/kv.h \
+	src/model/registry/lease/followers.c \
+	src/model/registry/lease/followers.h \
 	src/model/registry/lease/grace.c \
 	src/model/registry/lease/grace.h \
 	src/model/registry/lease/holder.c \
