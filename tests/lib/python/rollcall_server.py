@@ -218,6 +218,7 @@ class Server:
         return os.path.join(self.directory, name)
 
     def write(self, name, text):
+        os.makedirs(os.path.dirname(self.path(name)), exist_ok=True)
         with open(self.path(name), "w", encoding="utf-8") as f:
             f.write(text)
         return self.path(name)

@@ -1,5 +1,6 @@
-"""The server's package does not enable a server that would take the DNS port from another program."""
+"""The server's package does not let the server take the DNS port or Consul's port from another program."""
 
+import re
 import socket
 from pathlib import Path
 
@@ -32,7 +33,8 @@ def host(tmp_path, start_network):
         host.path("/root/rollcall.sysusers").write_text(users)
         host.path(CONFIG).write_text("")
         host.run("rm -rf /usr/sbin/policy-rc.d /var/lib/systemd/deb-systemd-helper-enabled")
-        host.run(f"[ {host.etc} = /etc/rollcall ] || ln -s {CONFIG} {host.etc}")
+        host.run("mkdir -m 755 /etc/rollcall/defaults.d")
+        host.run(f"[ {host.etc} = /etc/rollcall ] || ln -s {CONFIG} /etc/rollcall/defaults.d {host.etc}")
         yield host
 
 
@@ -77,7 +79,7 @@ def test_only_the_configured_dns_port_counts(host):
     host.path(CONFIG).write_text(OTHER_PORT)
     with name_server("0.0.0.0"), socket.create_server(("127.0.0.1", 8500)):
         message = configure(host)
-    assert "is disabled" not in message and "Consul, listens on 127.0.0.1:8500" in message
+    assert "is disabled" not in message and "Consul, has an address in your [http] listen" in message
     wait_until(lambda: unit_state(host) == ["enabled", "active"])
 
 
@@ -85,3 +87,38 @@ def test_consuls_port_does_not_count_without_the_http_api(host):
     host.path(CONFIG).write_text("[http]\nlisten =\n")
     with socket.create_server(("127.0.0.1", 8500)):
         assert "another program" not in configure(host)
+
+
+def http_ports(host):
+    listeners = host.run("ss -Hltnp")
+    return sorted(map(int, re.findall(r':(85\d\d) .*"rollcalld"', listeners)))
+
+
+def test_consul_keeps_its_port_until_the_operator_takes_it(host):
+    host.path(CONFIG).write_text("[http]\n#listen = 127.0.0.1:8500\n")
+    with socket.create_server(("0.0.0.0", 8500)), socket.create_server(("127.0.0.1", 8510)):
+        assert "are at 127.0.0.1:8511" in configure(host)
+    assert host.path(CONFIG).read_text() == "[http]\n#listen = 127.0.0.1:8500\n"
+    host.run("systemctl restart rollcalld")  # As at boot, it starts before Consul.
+    assert http_ports(host) == [8511]
+    socket.create_server(("127.0.0.1", 8500)).close()
+
+    host.path(CONFIG).write_text("[http]\nlisten = 127.0.0.1:8500\n")
+    host.run("systemctl restart rollcalld")
+    assert http_ports(host) == [8500]
+
+
+def test_only_consul_moves_the_port_at_an_upgrade(host):
+    assert "Consul" not in configure(host) + configure(host, "3.0.1")
+    assert http_ports(host) == [8500]
+    host.run("systemctl stop rollcalld")
+    with socket.create_server(("127.0.0.1", 8500)):
+        assert "Consul" not in configure(host, "3.0.1")
+
+    host.run("""systemctl stop rollcalld; install $(command -v nc) /root/consul
+        systemd-run --unit consul /root/consul -lk 127.0.0.1 8500""")
+    wait_until(lambda: "consul" in host.run("ss -Hltnp"))
+    host.run("systemctl start rollcalld; touch /run/rollcall/replace")  # The next reload starts the new program.
+    assert "are at 127.0.0.1:8510" in configure(host, "3.0.1")
+    wait_until(lambda: http_ports(host) == [8510])
+    assert "Consul" not in configure(host, "4.0.0")

@@ -15,7 +15,7 @@
 #include "base/text/cstr.h"
 
 #define DROP_IN_SUFFIX ".conf"
-#define FILES_MAX      (CONFIG_DROP_INS_MAX + 2) /* with the main file, and upgrade.conf or a user's file */
+#define FILES_MAX      (2 * CONFIG_DROP_INS_MAX + 2) /* two directories, the main file and a user's file */
 
 /* The files that have been read. Each layer points to the path and the text with the same index. */
 struct files {
@@ -112,11 +112,8 @@ static int files_read(struct files *f, const struct config_source *src, struct e
     if (src->path == NULL)
         return 0;
     char beside[PATH_MAX];
-    int rc = 0;
-    /* Unlike a file in conf.d, this one yields to the operator's, and an earlier release does not stumble over it. */
-    path_beside(src->path, "upgrade.conf", beside);
-    if (!is_missing(beside))
-        rc = files_add_drop_in(f, beside, e);
+    path_beside(src->path, "defaults.d", beside);
+    int rc = files_add_drop_ins(f, beside, e);
     if (rc == 0 && (!src->is_optional || !is_missing(src->path)))
         rc = files_add(f, src->path, e);
     if (rc != 0)

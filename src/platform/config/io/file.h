@@ -3,8 +3,8 @@
 
 #include "platform/config/config.h"
 
-/* If there is a src->path, reads upgrade.conf beside it, that file, and the files NAME.conf of the directory conf.d
- * beside it in byte order of their names. Then calls config_parse_layers(). Also returns ERR_IO or ERR_LIMIT. */
+/* If there is a src->path, reads the files NAME.conf of the directory defaults.d beside it in byte order of their
+ * names, that file, and those of conf.d. Then calls config_parse_layers(). Also returns ERR_IO or ERR_LIMIT. */
 int config_load(const struct config_source *src, struct config **out, struct err *e) MUST_CHECK;
 /* Returns true if the file `path` or the conf.d beside it exists. */
 bool config_exists(const char *path);

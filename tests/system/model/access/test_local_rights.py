@@ -326,10 +326,10 @@ def etc(tmp_path):
 def test_upgrade_keeps_programs_running_until_the_operator_decides(installed, etc, tmp_path, start_network):
     start_network(1)  # The doctor must not reach this machine's name servers.
     assert "local = write=*" in configure(tmp_path, "3.0.1")
-    assert configure(tmp_path, "3.0.1") == "" and (etc / "upgrade.conf").stat().st_mode & 0o777 == 0o644
-    s = installed(files={"upgrade.conf": (etc / "upgrade.conf").read_text()})
+    assert configure(tmp_path, "3.0.1") == "" and (etc / "defaults.d/local.conf").stat().st_mode & 0o777 == 0o644
+    s = installed(files={"defaults.d/local.conf": (etc / "defaults.d/local.conf").read_text()})
     assert call(tcp(s), "RENEW db a") > 0 and send(s, "PUT", "/v1/agent/check/pass/service:db:a", None)[0] == 200
-    assert f"local = write=* ({s.directory}/upgrade.conf:3)" in s.cli("doctor", check=False).stdout
+    assert f"local = write=* ({s.directory}/defaults.d/local.conf:3)" in s.cli("doctor", check=False).stdout
     s.write("rollcalld.conf", WEB_ONLY)
     reload(s)
     assert is_refused(call(tcp(s), "RENEW db a"))
@@ -343,7 +343,7 @@ def test_upgrade_keeps_programs_running_until_the_operator_decides(installed, et
         "[registry]\npassword_file = /p"))])
 def test_no_other_installation_opens_the_server(etc, tmp_path, old_version, path, text):
     (tmp_path / path).write_text(text)
-    assert configure(tmp_path, old_version) == "" and not (etc / "upgrade.conf").exists()
+    assert configure(tmp_path, old_version) == "" and not (etc / "defaults.d/local.conf").exists()
 
 
 @pytest.mark.third_party
