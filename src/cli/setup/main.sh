@@ -64,7 +64,8 @@ resolver: let this host's programs resolve service names. Run it as root.
 options:
   -n, --dry-run                 print the steps without changing anything
       --json                    enable: print whether anything has changed
-      --force                   disable: edit resolv.conf even if another program manages it
+      --force                   enable: go on even if an internal network of Docker gains outside names
+                                disable: edit resolv.conf even if another program manages it
       --verify NAME             enable: a name that must still resolve; repeatable
   -s, --server ADDRESS          enable, outside a cluster: the servers (default: those of client.conf)
       --token-file FILE         enable, outside a cluster: a token for them
@@ -86,7 +87,7 @@ target='' target_address=- # the host that the command is about
 if [ "$subject" = resolver ]; then
     with_resolver=yes
     declare -A options_of=(
-        [enable]='--json --verify --server --token-file'
+        [enable]='--json --force --verify --server --token-file'
         [disable]='--force --server --token-file'
         [check]=' '
         [upgrade]=' '

@@ -2,14 +2,18 @@
 
 import contextlib
 import json
+import os
 import re
+import shlex
 
 import dns.message
 import dns.rcode
 import pytest
 
 from engine_host import IMAGE, EngineHost
+from hosts import Namespace
 from resolver_host import SERVICE, SERVICE_ADDRESS, UPSTREAM, public_dns
+from source_tree import source_path
 from upstream import ADDRESS, Upstream
 from waiting import wait_until
 
@@ -95,6 +99,35 @@ def test_docker(make_host):
     host.server.restart()
     host.start_docker()
     assert_resolved(host.container("docker", LOOKUPS))
+
+
+def test_the_resolvers_addresses_keep_an_internal_network_closed(make_host):
+    """`rollcall resolver enable` needs systemd, so this runs only its choice, and lists the address that is left."""
+    def resolves(network):
+        host.path("/etc/resolv.conf").write_text("nameserver 169.254.80.53\n")
+        output = host.container("docker", "nslookup -type=a -timeout=2 wiki.corp.example || :", f"--network {network}")
+        return addresses(output) == [ADDRESS]
+
+    def omits_loopback():
+        script = (f'ask_docker() {{ docker "$@"; }}; . {source_path("src/cli/setup/docker_networks.sh")}; '
+                  "must_omit_loopback_address && echo yes")
+        return host.shell(f"bash -c {shlex.quote(script)}", check=False) == "yes\n"
+
+    host = make_host("docker")
+    host.start_docker()
+    with contextlib.closing(Namespace()) as resolver, contextlib.ExitStack() as stack:
+        host.run("ip", "link", "add", "veth-rollcall", "up", "type", "veth", "peer", "eth0",
+                 "netns", f"/proc/{os.getpid()}/fd/{resolver.fd}")
+        host.run("ip", "address", "add", "169.254.80.49/29", "dev", "veth-rollcall")
+        resolver.run("ip", "address", "add", "169.254.80.53/29", "dev", "eth0")
+        resolver.run("ip", "link", "set", "eth0", "up")
+        with resolver:
+            stack.enter_context(Upstream(public_dns, "169.254.80.53", 53))
+        host.shell("docker network create own")
+        assert not omits_loopback()
+        host.shell("docker network create --internal closed")
+        assert omits_loopback()
+        assert [resolves(network) for network in ("bridge", "own", "closed")] == [True, True, False]
 
 
 def test_podman(make_host):
