@@ -60,7 +60,7 @@ struct kept_instance { /* A follower, and an instance with a RENEW_TIMEOUT, has 
     struct host_client *client; /* NULL if the instance has none. */
     struct list in_client;
     struct list in_group;      /* Of a follower (lease/followers.h). */
-    enum finding host_finding; /* What a follower has learnt of its host, or what a witness has last said. */
+    enum finding host_finding; /* What a follower has learnt of its host, or what a neighbour has last said. */
     struct last_heard heard;
     struct host_claim *claim; /* To the name of its host (host_name.h), or NULL. */
     bool is_alive;            /* It counts in claim->n_alive. */

@@ -10,6 +10,8 @@ from cli_process import CliProcess
 from listing import listed, pairs
 from waiting import wait_until
 
+UNWATCHED = {"meta": {"rollcall-port-check": "no"}}  # for a definition whose port no program opens
+
 
 def put(directory, name, content):
     """Replaces a file atomically. `content` is its text, or one or more of Consul's service definitions."""

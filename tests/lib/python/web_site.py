@@ -8,7 +8,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from agent_site import AgentSite, wait_served
-from listing import listed
+from listing import listed, pairs
 from waiting import TIMEOUT_S, wait_until
 
 PORT = 8080
@@ -42,6 +42,12 @@ def responds(address):
     return False
 
 
+def has_passed(instance):
+    """A check that has only its initial status has no output."""
+    checks = [pairs(check) for check in instance["checks"]]
+    return checks and all(check["status"] == "passing" and check["output"] for check in checks)
+
+
 class WebSite(AgentSite):
     """In a cluster, the hosts use the nodes in turn."""
 
@@ -58,7 +64,7 @@ class WebSite(AgentSite):
             self.agents[host] = self.agent(host, definition, servers=[self.server_of[host]])
         for s in self.servers:
             wait_served(s, "web", *addresses)
-        wait_until(lambda: all(map(responds, addresses)) and all(i["checks"] for i in listed(self.servers[0], "web")))
+        wait_until(lambda: all(map(responds, addresses)) and all(map(has_passed, listed(self.servers[0], "web"))))
 
     def stop(self, host):
         if program := self.programs.pop(host, None):

@@ -9,14 +9,14 @@ import subprocess
 import pytest
 
 from agent_process import Agent
-from agent_site import catch_up, listener, outputs, port_of, put, served, tcp_check, wait_served, wait_states
+from agent_site import UNWATCHED, catch_up, listener, outputs, port_of, put, served, tcp_check, wait_served, wait_states
 from certificates import reload, write_secret
 from listing import listed, pairs
 from scripted_target import ScriptedTarget
 from waiting import TIMEOUT_S, wait_until
 
 HOST = socket.gethostname().split(".")[0]
-WEB = {"name": "web", "address": "127.0.0.2", "port": 80}
+WEB = {"name": "web", "address": "127.0.0.2", "port": 80, **UNWATCHED}
 
 
 @pytest.fixture

@@ -11,14 +11,14 @@ import threading
 import pytest
 
 from agent_process import Agent
-from agent_site import catch_up, listener, port_of, put, served, tcp_check, wait_served, wait_states
+from agent_site import UNWATCHED, catch_up, listener, port_of, put, served, tcp_check, wait_served, wait_states
 from certificates import Authority, reload, tls_options, write_secret
 from listing import listed, pairs
 from ports import free_port
 from scripted_target import ScriptedTarget
 from waiting import TIMEOUT_S, wait_until
 
-WEB = {"name": "web", "address": "127.0.0.2", "port": 1}  # The port check must find no listener.
+WEB = {"name": "web", "address": "127.0.0.2", "port": 1, **UNWATCHED}
 ADMIN, OLD, NEW = "a" * 32, "b" * 32, "c" * 32
 
 

@@ -5,11 +5,11 @@ import os
 
 import pytest
 
-from agent_site import catch_up, listener, port_of, put, tcp_check, wait_served, wait_states
+from agent_site import UNWATCHED, catch_up, listener, port_of, put, tcp_check, wait_served, wait_states
 from listing import listed, pairs
 from waiting import wait_until
 
-WEB = {"name": "web", "id": "host:web", "address": "127.0.0.1", "port": 1}  # The port check must find no listener.
+WEB = {"name": "web", "id": "host:web", "address": "127.0.0.1", "port": 1, **UNWATCHED}
 ORPHAN = "no file has a service with the ID"
 
 

@@ -5,7 +5,7 @@ import json
 import signal
 
 from agent_process import server_list
-from agent_site import listener, port_of, put, served
+from agent_site import UNWATCHED, listener, port_of, put, served
 from cli_process import CliProcess
 from ports import free_port
 from tcp_proxy import TcpProxy
@@ -22,7 +22,7 @@ def test_the_last_node_follows_the_reports(cluster, start_agent, tmp_path):
     """It keeps the last instance of a service for about 30 s, as an owner would."""
     c = cluster(nodes=3)
     stable, crashing, recovering = ports = [free_port() for _ in range(3)]
-    web = [{"address": f"127.0.0.{n + 2}", "port": port, "check": f"tcp://127.0.0.1:{port}"}
+    web = [{"address": f"127.0.0.{n + 2}", "port": port, "check": f"tcp://127.0.0.1:{port}", **UNWATCHED}
            for n, port in enumerate(ports)]
     put(tmp_path / "services.d", "all.json", json.dumps({"services": {"web": web, "last": [web[1]]}}))
     with listener(stable), listener(crashing) as backend:
@@ -44,7 +44,7 @@ def test_only_the_instances_of_a_dead_host_leave(cluster, start_agent, tmp_path)
     c = cluster(nodes=3)
 
     def agent(servers, address, *services):
-        put(tmp_path / address, "all.json", [{"name": "web", "port": 80}, *services])
+        put(tmp_path / address, "all.json", [{**d, **UNWATCHED} for d in ({"name": "web", "port": 80}, *services)])
         return start_agent(servers, "--address", address, "--services", tmp_path / address)
 
     def is_served(service, *hosts):

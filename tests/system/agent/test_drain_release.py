@@ -196,8 +196,8 @@ def test_the_local_addresses_of_another_host_are_not_tested(site, address, is_te
     site.hosts[A].run("ip", "address", "add", "172.17.0.1/16", "dev", "docker0")
     [s] = site.servers
     register_reported(s, "one", A)
-    site.agent(B, {"name": "web", "address": address, "port": PORT})
-    wait_states(s, "web", "passing", "passing")
+    with site.hosts[B]:
+        s.cli("register", "web", address, PORT, "--ttl", 0)
     with site.hosts[A]:
         assert (CLOSED in obstacle(s, "web", "one")) == is_tested
 

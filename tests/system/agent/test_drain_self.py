@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 import hosts
-from agent_site import AgentSite, put
+from agent_site import UNWATCHED, AgentSite, put
 from certificates import write_secret
 from listing import pairs
 from resp_client import RespClient
@@ -45,11 +45,11 @@ def site(server, start_agent, tmp_path, start_network):
 
 
 def test_the_drain_covers_only_this_host_and_outlasts_restarts(site):
-    agents = {host: site.agent(host, {"name": "web", "address": CONTAINER, "port": port})
+    agents = {host: site.agent(host, {"name": "web", "address": CONTAINER, "port": port, **UNWATCHED})
               for host, port in ((A, 1), (B, 2))}
     site.cli(A, "app", "register", "web", A, 3, "--ttl", 0)
     site.cli(A, "other", "register", "db", A, 4, "--ttl", 0)
-    with site.hosts[A], site.keep(A, "web", A, 5):
+    with site.hosts[A], site.keep(A, "web", A, 5, "--meta", "rollcall-port-check=no"):
         wait_until(lambda: site.ports("web", "passing") == [1, 2, 3, 5])
         assert site.cli(A, "app", "drain", "--self").stdout == "draining, safe to stop in 5s\n"
         assert site.ports("web", "maintenance") == [1, 3, 5] and site.ports("db", "passing") == [4]
@@ -125,7 +125,7 @@ def test_only_a_new_machine_ends_the_drain_of_its_predecessor(site, start_agent,
     token = ("--token-file", site.tokens["app"])
 
     def boot(digit, port):
-        put(tmp_path / str(port), "web.json", {"name": "web", "port": port})
+        put(tmp_path / str(port), "web.json", {"name": "web", "port": port, **UNWATCHED})
         with site.hosts[A]:
             agent = start_agent(site.server, "--services", tmp_path / str(port), *token,
                                 through=on_machine(tmp_path, digit))

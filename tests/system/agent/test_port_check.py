@@ -1,4 +1,5 @@
-"""The agent, `run`, `register --keep` and a server with service files judge an instance without a check by its port."""
+"""The agent, `run`, `register --keep` and a server with service files judge an instance without a check by its port.
+test_reach.py has the cases with other checks, and with several hosts."""
 
 import re
 import select
@@ -124,13 +125,13 @@ def test_a_port_is_remembered_by_its_address_and_number_alone(server, start_agen
     assert s.log().count("passing") <= n_passing
 
     define("passing", tags=["redirected"], meta={OPT_OUT: "no"})
-    define("passing", tags=["moved"], port=free_port())
+    define("critical", tags=["moved"], port=free_port())
+    assert listed(s, "web")[0]["finding"] == "closed"
 
 
-@pytest.mark.parametrize("change, is_silent, expected", [(None, False, "critical"), (None, True, "critical"),
-                                                         ("port", False, "passing"), ("address", False, "passing")])
+@pytest.mark.parametrize("change, is_silent", [(None, False), (None, True), ("port", False), ("address", False)])
 def test_a_restarted_agent_learns_from_the_server_that_a_port_was_open(server, start_agent, files, state, change,
-                                                                       is_silent, expected):
+                                                                       is_silent):
     s = server()
     with daemon(A) as sock:
         web = service(A, port_of(sock), id="a")
@@ -146,8 +147,8 @@ def test_a_restarted_agent_learns_from_the_server_that_a_port_was_open(server, s
         web[change] = free_port() if change == "port" else B
     put(files, "web.json", {**web, "tags": ["v2"]})
     start_agent(s, env=state)
-    wait_until(lambda: [(i["state"], i["tags"]) for i in listed(s, "web")] == [(expected, ["v2"])])
-    assert bool(checks(s)) == (expected == "critical")
+    expected = ("closed" if change else "refused", ["v2"])
+    wait_until(lambda: [(i.get("finding"), i["tags"]) for i in listed(s, "web")] == [expected])
 
 
 def test_an_agent_without_a_state_directory_remembers_a_port_while_it_runs(server, start_agent, files):
@@ -195,19 +196,23 @@ def test_the_first_listener_changes_neither_id_nor_drain_nor_dns_nor_backups(ser
     s = server()
     port = free_port()
     put(files, "web.json", [service(A, port), service(B, port)])
-    agent = start_agent(s)
-    agent.wait_log("event=port_unchecked", 2)
-    ids = {i["address"]: i["id"] for i in wait_states(s, "web", "passing", "passing")}
-    assert "nothing checks " + ", ".join(sorted(ids.values())) in s.cli("ls", "web").stdout
-    assert "nothing checks it" in s.cli("explain", "web").stdout
+    start_agent(s)
+    ids = {i["address"]: i["id"] for i in wait_states(s, "web", "critical", "critical")}
     s.call("DRAIN", "web", ids[B])
     exported = s.cli("export", "services").stdout
     with daemon("0.0.0.0", port):
-        wait_checked(s, count=2)
-        assert {i["id"]: i["state"] for i in listed(s, "web")} == {ids[A]: "passing", ids[B]: "draining"}
+        wait_until(lambda: {i["id"]: i["state"] for i in listed(s, "web")} == {ids[A]: "passing", ids[B]: "draining"})
         assert "starting" not in s.log()
         assert s.cli("export", "services").stdout == exported
-        assert "nothing checks" not in s.cli("ls", "web").stdout + s.cli("explain", "web").stdout
+
+
+def test_an_instance_that_nothing_checks_is_pointed_out(server, start_agent, files):
+    s = server()
+    put(files, "web.json", service(A, f"{free_port()}/udp"))
+    start_agent(s).wait_log("event=port_unchecked")
+    [instance] = wait_states(s, "web", "passing")
+    assert f"nothing checks {instance['id']}" in s.cli("ls", "web").stdout
+    assert "nothing checks it" in s.cli("explain", "web").stdout
 
 
 @pytest.mark.ipv6
@@ -222,13 +227,14 @@ def test_which_sockets_count(server, start_agent, files):
                 "v6": ("::1", daemon("::", v6only=True)), "pair": (f"{A},::1", daemon("::1")),
                 "udp": (A, daemon(A, kind=udp)), "udp-dual": (A, daemon("::", kind=udp)), "device": (A, on_device)}
     others = {"v6only": (A, daemon("::", v6only=True)), "v4only": ("::1", daemon("0.0.0.0")),
-              "neighbour": (A, daemon(B)), "remote": ("192.0.2.1", daemon("0.0.0.0")), "connected": (A, connected),
-              "opted-out": (A, daemon(A))}
-    cases = {**counting, **others}
+              "neighbour": (A, daemon(B)), "connected": (A, connected)}
+    skipped = {"remote": ("192.0.2.1", daemon("0.0.0.0")), "opted-out": (A, daemon(A))}
+    cases = {**counting, **others, **skipped}
     put(files, "all.json", [service(address, port_of(sock), name, meta={OPT_OUT: "no" if "opted" in name else "yes"})
                             for name, (address, sock) in cases.items()])
-    agent = start_agent(s)
-    agent.wait_log("event=port_unchecked", 4)
+    start_agent(s)
+    for name in others:
+        assert wait_states(s, name, "critical")[0]["finding"] == "closed"
     for name in counting:
         wait_checked(s, name)
         wait_states(s, name, "passing")
@@ -237,28 +243,26 @@ def test_which_sockets_count(server, start_agent, files):
         sock.close()
     for name in counting:
         wait_states(s, name, "critical")
-    for name in others:
+    for name in skipped:
         assert checks(s, name) == [] and wait_states(s, name, "passing")
 
 
 def test_ports_that_a_firewall_translates_or_hides_are_served(start_network, server, start_agent, files):
     [host] = start_network(1)
     s = server()
-    names = {81: "redirected", 82: "translated", 83: "dropped", 84: "rejected", 85: "crashed"}
+    names = {82: "translated", 83: "dropped", 84: "rejected", 85: "crashed"}
     put(files, "all.json", [service(host.address, port, name) for port, name in names.items()])
-    sockets = [daemon("0.0.0.0", port) for port in names if port != 81]
+    sockets = [daemon("0.0.0.0", port) for port in names]
     agent = start_agent(s)
     wait_checked(s, "crashed")
     Tool("nft").accepts("""table ip t {
-        chain a { type nat hook prerouting priority -100; tcp dport 81 redirect to 8080; };
         chain b { type nat hook output priority -100; tcp dport 82 redirect to 8080; };
         chain c { type filter hook input priority 0; tcp dport 83 drop; tcp dport 84 reject; }; }""")
     with daemon("0.0.0.0", 8080) as target:
         for sock in sockets:
             sock.close()
         wait_states(s, "crashed", "critical")
-        agent.wait_log("event=port_unchecked service=redirected")
-        assert agent.log().count("status=critical") == 1
+        stays(lambda: agent.log().count("status=critical") == 1, PROBE_S)
         assert select.select([target], [], [], 0)[0] == []
 
 
@@ -315,10 +319,11 @@ def test_keep_follows_its_port(server):
     port = free_port()
     with CliProcess(s, "register", "--keep", "web", A, port) as cli, \
             CliProcess(s, "register", "--keep", "off", A, port, "--meta", f"{OPT_OUT}=no"):
-        cli.wait_error("warning: the port is not checked")
+        cli.wait_error(f"no program has listened on {A}:{port} yet")
+        wait_states(s, "web", "critical")
         assert served(s, "web") == [A]
         with daemon(A, port):
-            wait_checked(s)
+            wait_states(s, "web", "passing")
         wait_states(s, "web", "critical")
         assert checks(s, "off") == [] and served(s, "off") == [A]
         assert len(cli.lines()) == 1 and cli.terminate() == 0
@@ -373,7 +378,7 @@ def test_the_server_watches_the_files_that_it_reads(server, files, tmp_path):
     port = free_port()
     put(files, "web.json", [service(A, port), service(B, port)])
     put(files, "others.json", [service("192.0.2.1", port, "remote"), service(B, port, "off", meta={OPT_OUT: "no"}),
-                               service(B, port, "typo", meta={OPT_OUT: "off"}), service(B, free_port(), "translated"),
+                               service(B, port, "typo", meta={OPT_OUT: "off"}), service(B, free_port(), "idle"),
                                service(B, port, "default")])
     with daemon(A, port) as survivor:
         def leaves_in_time():
@@ -388,9 +393,9 @@ def test_the_server_watches_the_files_that_it_reads(server, files, tmp_path):
         s = server(config="[service default]\ncheck = ttl 1h\n",
                    options={"registry.services_dir": files, "server.state_dir": tmp_path, "server.sandbox": "strict"})
         sometimes(leaves_in_time)
-        assert [checks(s, name) for name in ("remote", "off", "translated", "typo", "default")] == [
-            [], [], [], ["agent:port"], ["ttl 1h"]]
-        assert "expected yes or no" in s.log() and "event=port_unchecked service=translated" in s.log()
+        assert [checks(s, name) for name in ("remote", "off", "idle", "typo", "default")] == [
+            [], [], ["agent:port"], ["agent:port"], ["ttl 1h"]]
+        assert "expected yes or no" in s.log() and "no program has listened" in s.log()
         s.call("REGISTER", "web", A, port, "ID", listed(s, "web")[0]["id"])  # A client may repeat a definition.
 
         s.restart()

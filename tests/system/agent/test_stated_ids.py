@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from agent_site import listener, port_of, put, tcp_check, wait_states
+from agent_site import UNWATCHED, listener, port_of, put, tcp_check, wait_states
 from certificates import reload
 from cli_process import CliProcess
 from fake_engine import FakeEngine
@@ -12,7 +12,7 @@ from listing import instance, listed
 from waiting import wait_until
 
 A, B = "127.0.0.2", "127.0.0.3"
-M1 = {"name": "db", "id": "m1", "address": A, "port": 80}
+M1 = {"name": "db", "id": "m1", "address": A, "port": 80, **UNWATCHED}
 
 
 def addresses(s, label="m1"):
@@ -34,7 +34,7 @@ def state(s, exact_id, address, *more, stated="m1"):
 def test_id_in_a_file_is_a_name_and_the_srv_target(server, start_agent, tmp_path, stated, label):
     s = server(options={"dns.txt_meta": "k"})
     put(tmp_path / "services.d", "db.json",
-        {**M1, "id": stated, "tags": ["blue"], "ports": {"peer": 81}, "meta": {"k": "v"}})
+        {**M1, "id": stated, "tags": ["blue"], "ports": {"peer": 81}, "meta": {"k": "v", **UNWATCHED["meta"]}})
     start_agent(s)
     [row] = wait_states(s, "db", "passing")
     assert addresses(s, stated) == addresses(s, row["id"]) == [A]
@@ -48,7 +48,8 @@ def test_id_in_a_file_is_a_name_and_the_srv_target(server, start_agent, tmp_path
 
 def test_name_ignores_health_and_a_derived_id_has_none(server, start_agent, tmp_path):
     s = server(options={"dns.on_empty": "nxdomain"})
-    put(tmp_path / "services.d", "db.json", [{**M1, "check": tcp_check(1)}, {"name": "db", "address": B, "port": 80}])
+    put(tmp_path / "services.d", "db.json",
+        [{**M1, "check": tcp_check(1)}, {"name": "db", "address": B, "port": 80, **UNWATCHED}])
     start_agent(s)
     [derived] = [row["id"] for row in wait_states(s, "db", "critical", "passing") if row["address"] == B]
     assert (addresses(s), targets(s), targets(s, "db")) == ([A], [derived, "m1"], [derived])

@@ -264,8 +264,8 @@ static void describe_refusal(const struct port_check *p, const struct ip_endpoin
     const struct ip_endpoint *other = open_ports_find(p->is_udp ? &scan->udp : &scan->tcp, at->port);
     ip_endpoint_text(at, own_text);
     if (other != NULL)
-        snprintf(out, ERR_TEXT_MAX, "a program listens only on %s, not on %s", ip_endpoint_text(other, other_text),
-                 own_text);
+        snprintf(out, ERR_TEXT_MAX, "a program listens only on %s, not on %s%s", ip_endpoint_text(other, other_text),
+                 own_text, has_had_listener(p) ? " any more; connection refused" : "");
     else if (has_had_listener(p))
         strcpy(out, REFUSED_NOTE);
     else

@@ -84,10 +84,10 @@ void followers_revive(struct registry *r, const char *host)
         set_finding(r, follower, FINDING_NONE);
 }
 
-/* ── witnesses ── */
+/* ── neighbours ── */
 
 /* An agent may also register other machines, whose failure says nothing about its host. */
-static bool is_witness(const struct instance *i)
+static bool is_neighbour(const struct instance *i)
 {
     char address[ADDRESS_TEXT_MAX];
     spec_target(i->spec, NULL, address);
@@ -101,12 +101,12 @@ static bool shows_life(const struct instance *i)
     if (instance_state_is_healthy(v.state))
         return v.finding != FINDING_SUSPECTED;
     if (i->is_silent)
-        return v.finding == FINDING_REFUSED;
+        return v.finding == FINDING_REFUSED || v.finding == FINDING_CLOSED;
     /* A failing check hides a suspicion, and a drained instance is never marked as silent. */
     return i->kept->host_finding != FINDING_SUSPECTED && (v.state == STATE_STARTING || v.state == STATE_CRITICAL);
 }
 
-/* Returns what the witness says about its host, or else what it has last said. */
+/* Returns what the neighbour says about its host, or else what it has last said. */
 static enum finding testimony(const struct instance *i)
 {
     enum finding finding = instance_own_verdict(i).finding;
@@ -127,7 +127,7 @@ static bool may_be_alive(const struct client_host *host)
         LIST_FOR_EACH (const struct kept_instance, kept, &client->instances, in_client) {
             if (++n_seen > INSTANCE_SEARCH_MAX)
                 return false;
-            if (shows_life(kept->instance) && is_witness(kept->instance))
+            if (shows_life(kept->instance) && is_neighbour(kept->instance))
                 return true;
         }
     }
@@ -140,8 +140,8 @@ static bool has_address(const struct instance *i, const char *address)
     return override_host_parse(address, &host, NULL) == 0 && override_host_has(&host, i);
 }
 
-/* Passes on what a witness with the spec `d` says instead of `last`. A client may register other machines too, so only
- * the followers at the host's addresses leave. */
+/* Passes on what a neighbour with the spec `d` says instead of `last`. A client may register other machines too, so
+ * only the followers at the host's addresses leave. */
 static void pass_on(struct registry *r, const struct client_host *host, const struct instance_spec *d,
                     enum finding last, enum finding finding)
 {
@@ -181,7 +181,7 @@ void followers_set_state(struct registry *r, const struct instance *i, enum inst
         if (stored == FINDING_NONE || is_followed(stored))
             kept->host_finding = stored;
     }
-    if (kept->client == NULL || !kept->client->host->is_remote || !is_witness(i))
+    if (kept->client == NULL || !kept->client->host->is_remote || !is_neighbour(i))
         return;
     enum finding last = kept->host_finding;
     kept->host_finding = testimony(i);

@@ -1,7 +1,7 @@
 /* Lets an instance that a Consul client has registered without a check leave and return with its host.
  *
  * Nothing renews or probes such a *follower*. The leased instances that its host has registered at the host's own
- * address are its *witnesses*: when they stop replying, it gets their finding. It keeps that after they have expired,
+ * address are its *neighbours*: when they stop replying, it gets their finding. It keeps that after they have expired,
  * until the host connects or registers again. See "Instances without a check" in docs/design/registry.md. */
 #ifndef MODEL_REGISTRY_LEASE_FOLLOWERS_H
 #define MODEL_REGISTRY_LEASE_FOLLOWERS_H

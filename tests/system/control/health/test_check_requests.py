@@ -306,7 +306,8 @@ def test_localhost_is_the_host_of_the_instance(server, certificate, start_networ
         assert consul(s, there.address, HTTP="http://127.0.0.1/302?to=https://localhost/")[0] == "passing"
         assert secure.names == ["localhost"]
         assert consul(s, here.address, TCP=local.endpoint) == ("passing", "connected")
-        assert native(s, f"tcp://{local.endpoint}", address=there.address) == ("passing", "connected")
+        assert native(s, f"tcp://{local.endpoint}", address=there.address) == (
+            "passing", f"tests the server, not {there.address}: connected")
 
 
 @pytest.mark.parametrize("target", ["http://{}:9/", "tcp://{}:9", "tcp://{}:9 match=hello", "grpc://{}:9"])

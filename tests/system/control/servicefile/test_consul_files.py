@@ -151,7 +151,8 @@ def test_command_in_the_error_converts_hcl(server, tmp_path):
 
 def test_tag_with_underscores_from_every_interface(server, tmp_path):
     tag = "_mongodb._tcp"
-    (tmp_path / "db.json").write_text(json.dumps({"service": {"name": "db", "port": 1, "tags": [tag]}}))
+    definition = {"name": "db", "port": 1, "tags": [tag], "meta": {"rollcall-port-check": "no"}}
+    (tmp_path / "db.json").write_text(json.dumps({"service": definition}))
     s = server(options={"registry.services_dir": tmp_path})
     body = json.dumps({"ID": "http", "Name": "db", "Port": 2, "Tags": [tag]})
     assert http_request(s, "PUT", "/v1/agent/service/register", body)[0] == 200
