@@ -43,9 +43,9 @@ def responds(address):
 
 
 def has_passed(instance):
-    """A check that has only its initial status has no output."""
+    """A check that has only its initial status has no output. Nor has one that another node owns."""
     checks = [pairs(check) for check in instance["checks"]]
-    return checks and all(check["status"] == "passing" and check["output"] for check in checks)
+    return checks and all(check["status"] == "passing" and (check["output"] or instance["owner"]) for check in checks)
 
 
 class WebSite(AgentSite):

@@ -52,7 +52,8 @@ def test_only_the_instances_of_a_dead_host_leave(cluster, start_agent, tmp_path)
 
     with listener() as sock, contextlib.ExitStack() as stack:
         def run(address):
-            words = ("run", "--service", "run", "--address", address, "--port", port_of(sock), "--wait-port", 0)
+            words = ("run", "--service", "run", "--address", address, "--port", port_of(sock), "--wait-port", 0,
+                     "--meta", "rollcall-port-check=no")
             cli = stack.enter_context(CliProcess(c[0], *words, "--", "sleep", 100, registry=server_list(c.nodes)))
             stack.callback(cli.terminate)
             stack.callback(cli.signal, signal.SIGCONT)
@@ -82,7 +83,7 @@ def test_a_dead_host_stays_out_at_a_node_whose_peer_regains_etcd_first(cluster, 
         late = c.add("late", options={"etcd.endpoints": late_link.address})
         agents = []
         for address in ("127.0.0.2", "127.0.0.3", "127.0.0.4"):
-            put(tmp_path / address, "all.json", [{"name": "web", "port": 80}])
+            put(tmp_path / address, "all.json", [{"name": "web", "port": 80, **UNWATCHED}])
             agents.append(start_agent(early, "--address", address, "--services", tmp_path / address))
         c.wait_answer("web", ["127.0.0.2", "127.0.0.3", "127.0.0.4"])
         early_link.block()

@@ -186,7 +186,7 @@ def test_a_container_that_outlives_its_program(server, start_agent, tmp_path, he
         wait_states(s, "web", "passing", "passing")
         assert obstacle(s, "web", "one") == ""
         container.close_port()
-        assert (CLOSED in obstacle(s, "web", "one")) == (health is None)
+        assert (container.id[:12] in obstacle(s, "web", "one")) == (health is None)
         agent.stop()
 
 
