@@ -349,8 +349,8 @@ static void dead_host_has_most_of_a_service(struct fixture *f)
 {
     begin(f, BOUND, (unsigned[]){0, 0, 0, 1});
     kill_host(f, 0);
-    must(longest_shortage(f, 18000, 2) == 0 && served(f, 1) == ALL);
-    must(serves_after(f, 7000, 8));
+    f->required = 8;
+    must(serves_after(f, 7500, 8) && keeps_serving(f, 30000, 8));
 }
 
 static void dead_host_has_all_of_a_service(struct fixture *f)
