@@ -22,8 +22,8 @@ struct manifest_item {
     struct instance_spec *spec;      /* counted reference; exactly as it is registered */
     struct manifest_report *reports; /* owned; one for each check of `spec` */
     bool is_draining, is_starting;
-    bool is_port_covered; /* It needs no port check. */
-    bool awaits_result;   /* A delegated check has no result yet. */
+    enum port_cover cover; /* by the checks as the source states them */
+    bool awaits_result;    /* A delegated check has no result yet. */
 };
 
 #define MANIFEST_CRASHES_MAX 256

@@ -44,8 +44,8 @@ static void update_port_check(struct keepalive *k)
     CSTR_COPY(k->port_address, r->address);
     uint16_t port = (uint16_t)number_or(r->port, UINT16_MAX, 0);
     bool applies = port_check_init(&k->port, r->address, port, r->is_udp, registration_meta(r, PORT_CHECK_KEY));
-    k->port.has_other_checks = registration_value(r, ATTRIBUTE_CHECK) != NULL;
-    k->lease.port = applies && !registration_covers_port(r) ? &k->port : NULL;
+    k->port.cover = registration_port_cover(r);
+    k->lease.port = applies && k->port.cover != PORT_EXEMPT ? &k->port : NULL;
 }
 
 static int update_own_address(struct keepalive *k, struct err *e)

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/number.h"
 #include "cli/json.h"
@@ -205,14 +206,15 @@ static bool next_check(const struct registration *r, size_t *at, char strings[CH
     return false;
 }
 
-bool registration_covers_port(const struct registration *r)
+enum port_cover registration_port_cover(const struct registration *r)
 {
     char strings[CHECK_STRINGS_MAX];
     struct check_spec check;
+    uint16_t port = (uint16_t)number_or(r->port, UINT16_MAX, 0);
+    enum port_cover cover = PORT_UNCOVERED;
     for (size_t at = 0; next_check(r, &at, strings, &check);)
-        if (check_covers_port(&check, r->address, (uint16_t)number_or(r->port, UINT16_MAX, 0)))
-            return true;
-    return false;
+        cover = MAX(cover, check_port_cover(&check, r->address, port));
+    return cover;
 }
 
 /* Parses the first check of localhost into `out` and `strings`. Returns false if there is none. */

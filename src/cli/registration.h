@@ -54,7 +54,7 @@ void registration_describe(const struct registration *r, const struct reply *rep
                            struct buf *out);
 /* Returns the value of an option that takes one, or NULL if it was not given. */
 const char *registration_value(const struct registration *r, enum attribute_id id);
-bool registration_covers_port(const struct registration *r); /* One of its checks does; see check_covers_port. */
+enum port_cover registration_port_cover(const struct registration *r);
 /* Returns the value of a metadata key, or NULL if it was not given. */
 const char *registration_meta(const struct registration *r, const char *key);
 /* Returns the RENEW_TIMEOUT, or 0 if there is none or the server will reject it. */

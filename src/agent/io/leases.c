@@ -314,7 +314,7 @@ static uint64_t hash_reports(const struct manifest_item *item)
 static void start_port_check(const struct leases *l, struct agent_lease *a)
 {
     char address[ADDRESS_TEXT_MAX];
-    bool applies = port_check_define(&a->port_check, a->spec, a->item->is_port_covered, l->state_path);
+    bool applies = port_check_define(&a->port_check, a->spec, a->item->cover, l->state_path);
     a->lease.port = applies ? &a->port_check : NULL;
     if (a->lease.port != NULL && endpoint_hash(spec_address(a->spec, address), a->spec->port) == a->watched_endpoint)
         port_check_assume_listener(a->lease.port);

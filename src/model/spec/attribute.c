@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
@@ -209,13 +210,13 @@ size_t spec_n_own_checks(const struct instance_spec *d)
     return (size_t)d->n_checks - spec_has_check_of_port(d) - spec_has_port_probe(d);
 }
 
-bool spec_covers_port(const struct instance_spec *d)
+enum port_cover spec_port_cover(const struct instance_spec *d)
 {
     char address[ADDRESS_TEXT_MAX];
+    enum port_cover cover = PORT_UNCOVERED;
     for (size_t k = 0; k < d->n_checks; k++)
-        if (check_covers_port(&d->more->checks[k], spec_address(d, address), d->port))
-            return true;
-    return false;
+        cover = MAX(cover, check_port_cover(&d->more->checks[k], spec_address(d, address), d->port));
+    return cover;
 }
 
 struct port_check_edit {

@@ -164,7 +164,7 @@ int spec_find_port_check(const struct instance_spec *d); /* Returns the index of
 bool spec_has_check_of_port(const struct instance_spec *d);
 /* Counts the checks other than CHECK_OF_PORT and the probe of a silent instance, which follow them. */
 size_t spec_n_own_checks(const struct instance_spec *d);
-bool spec_covers_port(const struct instance_spec *d); /* One of its checks does; see check_covers_port. */
+enum port_cover spec_port_cover(const struct instance_spec *d);
 /* Returns a new spec whose last check is this form of CHECK_OF_PORT. It has none if `check` is NULL or lacks room. */
 struct instance_spec *spec_with_port_check(const struct instance_spec *d, const char *check);
 

@@ -700,14 +700,14 @@ int check_spec_parse(const char *text, char *storage, struct check_spec *out, st
     return verify_options(out, e);
 }
 
-bool check_covers_port(const struct check_spec *s, const char *address, uint16_t port)
+enum port_cover check_port_cover(const struct check_spec *s, const char *address, uint16_t port)
 {
-    if (s->type == CHECK_UDP)
-        return true;
+    if (s->type == CHECK_UDP || s->is_delegated_udp || s->is_of_container)
+        return PORT_EXEMPT;
     if (s->type == CHECK_SCRIPT || s->type == CHECK_TTL || s->has_tag)
-        return false;
+        return PORT_NEARBY;
     bool is_at_address = s->host[0] == '\0' || cstr_list_contains(address, s->host);
-    return is_at_address && (s->port == 0 || s->port == port);
+    return is_at_address && (s->port == 0 || s->port == port) ? PORT_COVERED : PORT_NEARBY;
 }
 
 bool check_is_of_port(const char *text)

@@ -130,9 +130,14 @@ char *check_redact(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX]);
 /* Renders the start of the redacted spec for logs, alerts and errors, with "*" for its URL's path too. */
 char *check_label(const struct check_spec *s, char out[CHECK_LABEL_MAX]);
 
-/* Returns whether an instance at this address and port needs no port check beside `s`: that is a health check that
- * connects to the same place, or it shows that the instance uses UDP. */
-bool check_covers_port(const struct check_spec *s, const char *address, uint16_t port);
+/* What the checks of an instance leave for the port check. Of several, the last in this list counts. */
+enum port_cover {
+    PORT_UNCOVERED, /* It has no check. */
+    PORT_NEARBY,    /* They test something else. */
+    PORT_COVERED,   /* One connects to its address and port, so the port check can only explain a refusal. */
+    PORT_EXEMPT,    /* It uses UDP, or is a container. */
+};
+enum port_cover check_port_cover(const struct check_spec *s, const char *address, uint16_t port);
 
 /* Returns whether checks of a type accept an option. `key` must be the name of an option. */
 bool check_type_has_option(enum check_type type, const char *key);

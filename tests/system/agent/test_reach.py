@@ -121,6 +121,20 @@ def test_a_daemon_on_loopback_is_left_out_until_it_listens_on_its_address(site, 
     wait_until(lambda: len(site.instance(number)["checks"]) == 1, what="only its own check remains")
 
 
+@pytest.mark.parametrize("is_hidden", [False, True])
+def test_a_check_of_the_served_address_gets_the_reason_too(site, server, is_hidden):
+    site.start(server)
+    if is_hidden:
+        site.firewall(1, "input", f"tcp dport {PORT} drop")
+    site.daemon(1, "127.0.0.1")
+    site.define(1, check="tcp://")
+    site.wait_witness(1, "unreached" if is_hidden else "refused")
+    site.assert_explained(ON_LOOPBACK)
+    assert site.serves()
+    site.daemon(1, site.network[1].address)
+    wait_until(lambda: site.serves(1) and len(site.instance(1)["checks"]) == 1)
+
+
 @pytest.mark.parametrize("number", [0, 1])
 def test_a_daemon_that_has_not_started_is_served_only_while_nothing_else_is(site, server, number):
     site.start(server)

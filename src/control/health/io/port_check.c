@@ -81,6 +81,11 @@ static bool has_had_listener(const struct port_check *p)
     return p->listener > LISTENER_ELSEWHERE;
 }
 
+static bool has_other_checks(const struct port_check *p)
+{
+    return p->cover != PORT_UNCOVERED;
+}
+
 void port_check_assume_listener(struct port_check *p)
 {
     if (!has_had_listener(p))
@@ -96,20 +101,21 @@ static enum port_listener recall_listener(const struct port_check *p)
     return LISTENER_NONE;
 }
 
-bool port_check_define(struct port_check *p, const struct instance_spec *d, bool is_covered, const char *state_path)
+bool port_check_define(struct port_check *p, const struct instance_spec *d, enum port_cover cover,
+                       const char *state_path)
 {
     char address[ADDRESS_TEXT_MAX];
     struct port_check next;
-    if (is_covered || !port_check_init(&next, spec_address(d, address), d->port, !spec_may_accept_tcp(d),
-                                       spec_meta(d, PORT_CHECK_KEY))) {
+    if (cover == PORT_EXEMPT || !port_check_init(&next, spec_address(d, address), d->port, !spec_may_accept_tcp(d),
+                                                 spec_meta(d, PORT_CHECK_KEY))) {
         *p = (struct port_check){.n_endpoints = 0};
         return false;
     }
 
-    next.has_other_checks = d->n_checks > 0;
+    next.cover = cover;
     bool is_same = p->n_endpoints == next.n_endpoints && ip_endpoint_is_equal(&p->endpoints[0], &next.endpoints[0]) &&
                    ip_endpoint_is_equal(&p->endpoints[1], &next.endpoints[1]);
-    if (is_same && p->has_other_checks == next.has_other_checks) {
+    if (is_same && p->cover == cover) {
         p->is_udp = next.is_udp;
         return true;
     }
@@ -278,8 +284,10 @@ static bool may_be_closed(const struct port_check *p, const struct port_scan *sc
 {
     if (p->is_udp || p->has_seen_udp)
         return false;
-    return !p->has_other_checks || p->listener != LISTENER_NONE ||
-           open_ports_find(&scan->tcp, p->endpoints[0].port) != NULL;
+    bool is_elsewhere = open_ports_find(&scan->tcp, p->endpoints[0].port) != NULL;
+    if (p->cover == PORT_COVERED)
+        return is_elsewhere && !has_had_listener(p);
+    return is_elsewhere || p->listener != LISTENER_NONE || !has_other_checks(p);
 }
 
 /* Judges a port without a listener whose refusal is only a suspicion. */
@@ -298,7 +306,7 @@ static enum port_event suspect(struct port_check *p, const struct own_endpoints 
     }
 
     p->state = (struct check_state){.status = CHECK_NONE};
-    return p->has_other_checks || ++p->n_misses < WARNING_MISSES ? PORT_UNCHANGED : warn_once(p);
+    return has_other_checks(p) || ++p->n_misses < WARNING_MISSES ? PORT_UNCHANGED : warn_once(p);
 }
 
 static enum port_event judge(struct port_check *p, const struct own_endpoints *own, const struct port_scan *scan,
@@ -322,7 +330,7 @@ static enum port_event judge(struct port_check *p, const struct own_endpoints *o
         return warn_once(p);
     }
 
-    if (p->has_other_checks || !has_had_listener(p))
+    if (has_other_checks(p) || !has_had_listener(p))
         return suspect(p, own, scan, now_ms);
 
     char note[ERR_TEXT_MAX];
@@ -356,14 +364,14 @@ enum port_event port_check_probe(struct port_check *p, struct port_scan *scan, u
 
 const char *port_check_form(const struct port_check *p)
 {
-    if (!check_has_results(&p->state) || (p->has_other_checks && p->state.status == CHECK_PASSING))
+    if (!check_has_results(&p->state) || (has_other_checks(p) && p->state.status == CHECK_PASSING))
         return NULL;
     return p->state.status == CHECK_CRITICAL ? CHECK_OF_PORT : CHECK_OF_OPEN_PORT;
 }
 
 const char *port_check_expected_form(const struct port_check *p, struct port_scan *scan)
 {
-    if (has_had_listener(p) && !p->has_other_checks) /* It may be closed, so it is not served before its probe. */
+    if (has_had_listener(p) && !has_other_checks(p)) /* It may be closed, so it is not served before its probe. */
         return CHECK_OF_PORT;
     read_sockets(scan);
     const struct own_endpoints own = find_own_endpoints(p);
@@ -385,7 +393,7 @@ void port_check_log(const struct port_check *p, enum port_event event, const cha
     if (event == PORT_UNCHECKED)
         log_event(LOG_LEVEL_WARN, "port_unchecked", "service", service, "id", id, "reason", p->note, "impact",
                   "a closed port does not take the instance out of DNS", NULL);
-    else if (event == PORT_CHANGED || (event == PORT_LEARNED && !p->has_other_checks))
+    else if (event == PORT_CHANGED || (event == PORT_LEARNED && !has_other_checks(p)))
         log_event(p->state.status == CHECK_PASSING ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "check", "service", service, "id",
                   id, "check", "port", "status", check_status_name(p->state.status), "output", p->note, NULL);
 }

@@ -33,7 +33,7 @@ struct port_check {
     struct ip_endpoint endpoints[2]; /* one for each IP address */
     size_t n_endpoints;
     bool is_udp;                 /* The registration says so. */
-    bool has_other_checks;       /* The caller of port_check_init may set it. */
+    enum port_cover cover;       /* The caller of port_check_init may set it. */
     enum port_listener listener; /* the first that it has had */
     const char *state_path;      /* borrowed; the directory that remembers that across a reboot, or NULL */
     struct check_state state;    /* It has no results while the check does not apply. */
@@ -66,10 +66,11 @@ int port_check_verify_option(const char *value, struct err *e) MUST_CHECK;
 /* Prepares the check of an instance's address and port. `option` is the value of PORT_CHECK_KEY, or NULL. Returns false
  * if there is nothing to check: the option is "no", the port is 0, or the address is a host name. */
 bool port_check_init(struct port_check *p, const char *address, uint16_t port, bool is_udp, const char *option);
-/* Does the same for a new definition. `is_covered` says that its checks need none beside them (spec_covers_port). `p`
- * is zeroed, or that of the previous definition, which continues if the address and the port are the same. A port that
- * `state_path` remembers has had a listener. */
-bool port_check_define(struct port_check *p, const struct instance_spec *d, bool is_covered, const char *state_path);
+/* Does the same for a new definition, and also returns false for PORT_EXEMPT. `p` is zeroed, or that of the previous
+ * one, which continues if the address and the port are the same. A port that `state_path` remembers has had a
+ * listener. */
+bool port_check_define(struct port_check *p, const struct instance_spec *d, enum port_cover cover,
+                       const char *state_path);
 /* Lets the port count as one that has had a listener, and remembers that. */
 void port_check_assume_listener(struct port_check *p);
 /* Probes the port, and sets p->due_ms. Blocks for at most 10 ms for each address. */

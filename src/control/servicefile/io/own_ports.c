@@ -73,7 +73,7 @@ static struct instance_spec *located_spec(const struct watched_instance *w)
 static const char *define_check(const struct own_ports *o, struct watched_instance *w, struct port_scan *scan)
 {
     struct instance_spec *d = located_spec(w);
-    w->has_port_check = port_check_define(&w->port, d, spec_covers_port(d), o->state_path);
+    w->has_port_check = port_check_define(&w->port, d, spec_port_cover(d), o->state_path);
     spec_unref(d);
     if (!w->has_port_check || has_default_check(o, &w->item))
         return NULL;

@@ -6,22 +6,24 @@
 
 #include "model/registry/cluster/host.h"
 
-/* A witness explains the finding better than another check with the same status. */
-static int severity(const struct check_state *c)
-{
-    return 2 * (int)c->status + (c->witness == WITNESS_UNREACHED);
-}
-
-/* Returns the index of the first health check with the worst status, or -1. */
+/* Returns the index of the first health check with the worst status, or -1. A check with a witness takes its place,
+ * because that says why the address refuses, unless the program has failed in another way. */
 static int find_worst(const struct instance_checks *checks)
 {
-    int worst = -1;
+    int worst = -1, witnessed = -1;
     for (int i = 0; checks != NULL && i < checks->n; i++) {
-        bool is_worse = worst < 0 || severity(&checks->states[i]) > severity(&checks->states[worst]);
-        if (is_worse && !checks->specs[i].has_tag)
+        const struct check_state *c = &checks->states[i];
+        if (checks->specs[i].has_tag)
+            continue;
+        if (worst < 0 || c->status > checks->states[worst].status)
             worst = i;
+        if (c->witness == WITNESS_REFUSED || c->witness == WITNESS_UNREACHED)
+            witnessed = i;
     }
-    return worst;
+    if (witnessed < 0)
+        return worst;
+    const struct check_state *c = &checks->states[worst];
+    return c->status == CHECK_CRITICAL && c->kind != FAILURE_REFUSED ? worst : witnessed;
 }
 
 /* `k` is a result of find_worst. */
