@@ -30,10 +30,10 @@ class ConsulSite(AgentSite):
         self.network[number].run("curl", "-fsS", "--noproxy", "*", "-X", "PUT", "-d", json.dumps(body),
                                  f"{self.network[server].address}:8500/v1/agent/service/register")
 
-    def add_agent(self, number):
+    def add_agent(self, number, *more):
         """Returns when the servers have had time for the first heartbeat and probe."""
         address = self.network[number].address
-        agent = self.agent(address, {"name": "web", "port": 80}, servers=self.servers[-1:])
+        agent = self.agent(address, {"name": "web", "port": 80}, *more, servers=self.servers[-1:])
         wait_until(lambda: self.finding(number, "web") == "none")
         stays(lambda: self.finding(number, "web") == "none", 1)
         return agent
@@ -77,6 +77,19 @@ def test_it_stays_out_until_its_host_returns(site, server):
     stays(lambda: site.serves(3), 1)
     site.network.plug(2)
     site.agent(site.network[2].address)  # It has nothing to register this time.
+    wait_until(lambda: site.serves(2, 3))
+
+
+def test_a_ttl_check_that_has_not_expired_is_no_sign_of_life(site, server):
+    site.start_server(server, 0)
+    for number in 2, 3:
+        site.register(number)
+    site.add_agent(2, {"name": "job", "id": "job", "port": 80, "check": {"ttl": "300s", "status": "passing"}})
+    site.network.cut(2)
+    wait_until(lambda: site.serves(3))
+    wait_until(lambda: site.finding(2, "web") == "no_reply")
+    stays(lambda: site.serves(3), 2)
+    site.network.plug(2)
     wait_until(lambda: site.serves(2, 3))
 
 

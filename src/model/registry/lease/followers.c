@@ -7,6 +7,7 @@
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "model/registry/entry.h"
+#include "model/registry/health/checks.h"
 #include "model/registry/private.h"
 
 struct follower_group {
@@ -95,9 +96,21 @@ static bool is_neighbour(const struct instance *i)
                                             cstr_equal(address, attribute_text(i->spec, ATTRIBUTE_HOST_ADDRESS)));
 }
 
+/* Returns whether a check of this silent instance would notice that its host has died. */
+static bool is_probed(const struct instance *i)
+{
+    const struct instance_spec *d = check_source_for(const_entry_of(i), i->spec);
+    for (size_t k = 0; d != NULL && k < d->n_checks; k++)
+        if (d->more->checks[k].type != CHECK_TTL && !d->more->checks[k].has_tag)
+            return instance_own_verdict(i).finding != FINDING_UNVERIFIED;
+    return false;
+}
+
 static bool shows_life(const struct instance *i)
 {
     const struct verdict v = instance_own_verdict(i);
+    if (i->is_silent && !is_probed(i))
+        return false;
     if (instance_state_is_healthy(v.state))
         return v.finding != FINDING_SUSPECTED;
     if (i->is_silent)
