@@ -23,7 +23,7 @@ static const struct spec_limits limits = {
 struct record_header {
     const char *owner, *state, *finding, *evidence, *reason, *service;
     struct spec_input in;
-    uint64_t lease_ms, drains, has_passed, is_demoted, blocked_until_ms;
+    uint64_t lease_ms, drains, has_passed, is_closed, is_demoted, blocked_until_ms;
 };
 
 #define TEXT(member)   offsetof(struct record_header, member), false
@@ -33,6 +33,7 @@ static const struct record_field rows[] = {
     {"owner", TEXT(owner)},
     {"state", TEXT(state)},
     {"finding", TEXT(finding)},
+    {"closed", NUMBER(is_closed)}, /* Refines the finding `refused`. A node takes an unknown finding for down. */
     {"evidence", TEXT(evidence)},
     {"reason", TEXT(reason)},
     {"draining", NUMBER(drains)},
@@ -102,6 +103,7 @@ static void write_instance(const struct store_op *op, const char *owner, struct 
         .evidence = stored_evidence_format(op->evidence, evidence),
         .drains = op->drains,
         .has_passed = op->has_passed,
+        .is_closed = op->finding == FINDING_CLOSED,
         .is_demoted = spec->is_demoted,
         .service = op->service,
         .in.id = op->id,
@@ -111,7 +113,7 @@ static void write_instance(const struct store_op *op, const char *owner, struct 
     };
 
     if (finding_is_notable(op->finding))
-        h.finding = finding_rules[op->finding].name;
+        h.finding = finding_rules[h.is_closed ? FINDING_REFUSED : op->finding].name;
     if (op->state == STATE_CRITICAL && op->remote_owner != NULL && op->remote_owner->is_down)
         h.reason = NODE_DOWN_REASON;
     else if (op->state == STATE_CRITICAL && op->has_lost_address)
@@ -155,9 +157,8 @@ static bool find_state(const char *name, uint8_t *out)
 }
 
 /* Reads the finding. It overrules a stored state that contradicts it. */
-static void read_finding(const char *name, struct record *out)
+static void read_finding(enum finding finding, struct record *out)
 {
-    enum finding finding = finding_parse(name);
     bool is_critical = out->state == STATE_CRITICAL;
     if (finding == FINDING_NONE || (!is_critical && !instance_state_is_healthy(out->state)))
         return;
@@ -202,7 +203,7 @@ static int read_instance(struct record_reader *r, const struct record_header *h,
         return err_set(e, ERR_FORMAT, "unknown instance state \"%.16s\"", h->state);
 
     if (h->finding != NULL)
-        read_finding(h->finding, out);
+        read_finding(h->is_closed ? FINDING_CLOSED : finding_parse(h->finding), out);
     out->evidence = stored_evidence_parse(h->evidence);
     out->drains = drains_from_stored(h->drains);
     out->has_passed = h->has_passed != 0;

@@ -332,6 +332,21 @@ def test_an_agent_of_the_previous_release_is_served_as_before(site, server, star
     wait_until(lambda: site.serves(2))
 
 
+def test_a_node_of_the_previous_release_serves_a_closed_last_resort(site, server, previous_release):
+    etcd = site.enter_context(Etcd(hosts=[site.network[0]]))
+    for number, programs in (3, {"programs": previous_release}), (0, {}):
+        with site.network[number] as host:
+            site.servers.insert(0, server(registry=f"{host.address}:5380", dns=f"{host.address}:53", options={
+                "registry.insecure": "yes", "store.type": "etcd", "etcd.endpoints": etcd.endpoints,
+                "etcd.node": f"node{number}"}, **programs))
+    new, old = site.servers
+    site.agent(site.network[1].address, {"name": "db", "port": PORT}, servers=[new])
+    wait_until(lambda: [i["state"] for i in listed(old, "db")] == ["critical"])
+    stays(lambda: served(new, "db") == served(old, "db") == [site.network[1].address], 1)
+    site.add_working(2)
+    wait_served(old, "db", site.network[2].address)
+
+
 # ── a server that listens only on loopback ──
 
 def register(site, s, start_agent, client):
