@@ -71,8 +71,7 @@ static void track_allowance(struct allowances *all, const struct registry_change
     const struct instance *i = x->instance;
     enum instance_state old = x->old_state;
     struct allowance *a = allowance_of_instance(all, i);
-    bool may_be_starting = !i->has_passed || i->verdict.finding == FINDING_CLOSED;
-    bool awaits_success = is_unhealthy(i->verdict.state) && may_be_starting;
+    bool awaits_success = is_unhealthy(i->verdict.state) && !i->is_failed;
     if (!awaits_success || spec_is_container(i->spec)) {
         allowance_end(all, a);
         return;
@@ -359,7 +358,7 @@ static struct service_facts gather_facts(const struct alert_table *table, const 
     const struct alert_group *group = alerts_find_group(table, o->name);
     struct service_facts f = {
         .n_healthy = s->n_healthy,
-        .has_failure = s->n_failed > s->n_closed, /* The table may have no room for their alerts. */
+        .has_failure = s->n_failed > 0, /* The table may have no room for their alerts. */
         .has_candidate = s->n_registered > s->by_state[STATE_DRAINING] + s->by_state[STATE_MAINTENANCE],
         .was_down = was_down,
         .has_abandoned_start = o->has_abandoned_start,

@@ -998,14 +998,19 @@ static void saved_alert_about_the_server_ends_unless_it_is_reported_again(void *
     expect_after(0, "");
 }
 
-/* Registers an instance whose port refuses both its client and the server. */
-static void start_closed(const char *id)
+/* Lets the instance's port refuse both its client and the server. */
+static void close_port(const char *id)
 {
     const struct check_report refusal = {.status = CHECK_WARNING, .check = CHECK_OF_PORT, .note = "only on loopback"};
-    start(id, CHECK_OF_OPEN_PORT);
     dns_fixture_event(&f.dns, &(struct event){.type = EVENT_REPORT, .service = "web", .id = id, .u.report = refusal});
     dns_fixture_event(&f.dns,
                       &(struct event){.type = EVENT_WITNESS, .service = "web", .id = id, .u.witness = WITNESS_REFUSED});
+}
+
+static void start_closed(const char *id)
+{
+    start(id, CHECK_OF_OPEN_PORT);
+    close_port(id);
     notify_advance(&f, SECOND);
     skip_events();
     assert_int_equal(instance(id)->verdict.finding, FINDING_CLOSED);
@@ -1027,6 +1032,19 @@ static void closed_port_beside_a_working_one_fails_after_a_minute(void **state)
     expect_after(MINUTE - 3 * SECOND, "");
     expect_after(4 * SECOND, "critical web/b (1/2)");
     assert_non_null(strstr(latest("b")->reason, "only on loopback"));
+}
+
+static void port_that_closes_after_the_start_fails_like_a_check(void **state)
+{
+    start("a", CHECK_OF_OPEN_PORT);
+    start("b", CHECK_OF_OPEN_PORT);
+    notify_advance(&f, 2 * MINUTE);
+    skip_events();
+    close_port("b");
+    expect_after(SECOND, "critical web/b (1/2)");
+    close_port("a");
+    expect_after(28 * SECOND, "");
+    expect_after(4 * SECOND, "service_down web/ (2/2)");
 }
 
 static void port_that_opens_within_a_minute_raises_no_alert(void **state)
@@ -1073,6 +1091,7 @@ int main(void)
         TEST(instances_of_consul_only_count_towards_other_alerts),
         TEST(service_with_only_closed_ports_is_down_after_a_minute),
         TEST(closed_port_beside_a_working_one_fails_after_a_minute),
+        TEST(port_that_closes_after_the_start_fails_like_a_check),
         TEST(port_that_opens_within_a_minute_raises_no_alert),
         TEST(crash_names_its_container),
         TEST(loop_ends_five_minutes_after_the_last_crash),
