@@ -85,6 +85,9 @@ void alert_tracker_free(struct alert_tracker *tracker); /* accepts NULL */
 /* Raises or resolves the alerts of the changed instance and of its service. Call for every EFFECT_CHANGE. Changes
  * that are hidden from watchers (is_quiet) update the alerts but are not added to the history. */
 void alert_tracker_change(struct alert_tracker *tracker, const struct registry_change *change, uint64_t wall_us);
+/* Begins a start allowance for each unhealthy instance that was loaded before the tracker followed changes. Its alert
+ * may not have been due when the previous process ended. */
+void alert_tracker_resume(struct alert_tracker *tracker, uint64_t wall_us);
 
 #define CONDITION_ETCD "etcd"  /* the subject of an etcd outage */
 #define CONDITION_HOST "host " /* followed by the address of a silent host */

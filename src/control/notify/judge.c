@@ -561,6 +561,17 @@ void alert_tracker_change(struct alert_tracker *tracker, const struct registry_c
 
 /* ── timers ── */
 
+void alert_tracker_resume(struct alert_tracker *tracker, uint64_t wall_us)
+{
+    for (const struct service *s = NULL; (s = registry_each(tracker->registry, s)) != NULL;) {
+        if (s->by_state[STATE_STARTING] + s->by_state[STATE_CRITICAL] == 0)
+            continue;
+        LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+            if (is_unhealthy(i->verdict.state) && !spec_is_from_consul(i->spec))
+                allowance_begin_instance(&tracker->allowances, i, wall_us);
+    }
+}
+
 static void expire_allowance(struct alert_tracker *tracker, struct allowance *a, uint64_t wall_us)
 {
     char reason[REASON_MAX], tag[TAG_MAX + 1];
@@ -582,7 +593,7 @@ static void expire_allowance(struct alert_tracker *tracker, struct allowance *a,
         update_tag_alert(tracker, &o, tag);
     if (i != NULL) {
         o.spec = i->spec;
-        judge_instance(tracker, &o, i, reason);
+        judge_instance(tracker, &o, i, reason[0] != '\0' ? reason : checks_reason(i->checks, reason));
     }
     judge_service(tracker, &o);
 }

@@ -646,6 +646,8 @@ static void save_state(struct alerting *n)
 static void on_event(void *self, enum module_event event)
 {
     struct alerting *n = self;
+    if (event == MODULE_RESTORED)
+        alert_tracker_resume(n->tracker, n->deps.time->wall_us);
     if (event == MODULE_AFTER_CORE && is_active(n))
         process_alerts(n);
     else if (event == MODULE_AFTER_CORE && reports_wait(n))

@@ -172,3 +172,17 @@ def test_a_silence_says_whether_it_is_saved(cluster):
     c.etcd.members[0].kill()
     assert "not saved" in rollcall(c[0], "--timeout", "20s", "silence", "web*", "2h")
     assert silences(c[0]) == [("db*", "anonymous", True), ("web*", "anonymous", False)]
+
+
+@pytest.mark.extended
+@pytest.mark.seconds(150)
+def test_a_restart_within_the_start_allowance_loses_no_alert(server):
+    s = server(options={"store.type": "sqlite", "store.path": "{directory}/db"})
+    for service in "never", "late":
+        s.call("REGISTER", service, "10.0.0.1", 80, "ID", "a", "TTL", 0, "CHECK", "ttl 1h")
+        s.call("REPORT", service, "a", "CRITICAL", "no data")
+    s.restart()
+    s.call("REPORT", "late", "a", "PASSING")
+    assert alerts(s, "never") == []
+    wait_until(lambda: alerts(s, "never") == ["critical", "service_down"], deadline=90)
+    assert alerts(s, "late") == []
