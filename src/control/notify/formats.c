@@ -245,7 +245,7 @@ void notify_body(const struct notify_message *m, const struct config_notify *to,
     struct json j = json_begin(out, false);
     switch (to->format) {
     case CONFIG_FORMAT_JSON:
-        notify_message_write(m, out);
+        notify_message_write(m, cstr_or_empty(to->meta), out);
         break;
     case CONFIG_FORMAT_SLACK:
         json_open(&j, NULL, '{');

@@ -16,27 +16,31 @@ char *notify_message_id(const struct notify_message *m, char out[NOTIFY_ID_LEN +
 }
 
 /* Adds the instance's address, port, tags and metadata to an open JSON object. */
-static void write_spec(struct json *j, const struct instance_spec *spec)
+static void write_spec(struct json *j, const struct instance_spec *spec, const char *meta_keys)
 {
     char address[ADDRESS_TEXT_MAX];
     struct writer w = writer_json(j);
     json_text(j, "address", spec_address(spec, address));
     json_uint(j, "port", spec->port);
     attribute_write(&w, spec, ATTRIBUTE_TAG);
-    attribute_write(&w, spec, ATTRIBUTE_META);
+    json_open(j, "meta", '{');
+    for (size_t k = 0; k < spec->n_meta; k++)
+        if (meta_key_is_public(spec->more->meta[k].key, meta_keys))
+            json_text(j, spec->more->meta[k].key, spec->more->meta[k].value);
+    json_close(j, '}');
 }
 
-static void write_event(struct json *j, const struct alert_event *event)
+static void write_event(struct json *j, const struct alert_event *event, const char *meta_keys)
 {
     struct writer w = writer_json(j);
     json_open(j, NULL, '{');
     alert_event_write(&w, event);
     if (event->spec != NULL)
-        write_spec(j, event->spec);
+        write_spec(j, event->spec, meta_keys);
     json_close(j, '}');
 }
 
-void notify_message_write(const struct notify_message *m, struct buf *out)
+void notify_message_write(const struct notify_message *m, const char *meta_keys, struct buf *out)
 {
     char id[NOTIFY_ID_LEN + 1], summary[NOTIFY_SUMMARY_MAX];
     struct json j = json_begin(out, false);
@@ -59,7 +63,7 @@ void notify_message_write(const struct notify_message *m, struct buf *out)
 
     json_open(&j, "events", '[');
     for (size_t i = 0; i < m->n_events; i++)
-        write_event(&j, &m->events[i]);
+        write_event(&j, &m->events[i], meta_keys);
     json_close(&j, ']');
     json_close(&j, '}');
 }

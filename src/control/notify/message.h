@@ -28,7 +28,7 @@ struct notify_message {
 /* Formats the message ID as 16 hexadecimal digits. Returns `out`. */
 char *notify_message_id(const struct notify_message *m, char out[NOTIFY_ID_LEN + 1]);
 
-/* Appends the message as one line of JSON, without a newline. */
-void notify_message_write(const struct notify_message *m, struct buf *out);
+/* Appends the message as one line of JSON, without a newline. `meta_keys` is a value of [notify] meta. */
+void notify_message_write(const struct notify_message *m, const char *meta_keys, struct buf *out);
 
 #endif

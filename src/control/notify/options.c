@@ -212,6 +212,7 @@ static int verify_keys(const struct ini_section *s, enum config_notify_type type
     } uses[] = {
         {"url", HOOK, "webhook"},
         {"format", HOOK, "webhook"},
+        {"meta", HOOK, "webhook"},
         {"secret_file", HOOK, "webhook"},
         {"to", MAIL, "mail"},
         {"from", MAIL, "mail"},
@@ -284,6 +285,9 @@ static const struct option options[] = {
      .sharing = OPTION_SHARED,
      .help = "Payload format of a webhook: json (the native format, with all details), slack (also for Mattermost and "
              "compatible services), matrix (a Matrix room message), or alertmanager (Alertmanager API v2)."},
+    {"notify", "meta", &option_phrase, AT(meta), .value = "", .max = CONFIG_TXT_META_MAX, .sharing = OPTION_SHARED,
+     .help = "Metadata keys that a webhook receives in the format json, separated by commas, or * for all. If empty, "
+             "it receives none, because some programs register passwords there."},
     {"notify", "server", &option_server, AT(server), .value = "", .max = 300, .sharing = OPTION_SHARED,
      .help = "For type = mail, the SMTP server as host:port, or smtps://host for implicit TLS (usually port 465). If "
              "empty, the mail server on this host is used. For type = syslog, "

@@ -18,6 +18,7 @@ struct config_notify { /* one [notify NAME] section; unset strings are NULL */
     enum config_notify_type type;
     char *url; /* webhook URL */
     enum config_notify_format format;
+    char *meta;   /* the metadata keys that a webhook receives */
     char *server; /* mail server ("host:587", "smtps://host"; NULL for localhost), or syslog socket path */
     bool has_tls; /* use TLS to the mail server */
     char *to[CONFIG_LIST_MAX];

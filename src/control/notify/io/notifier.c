@@ -250,7 +250,7 @@ static void write_body(struct delivery *d, const struct notify_message *m)
         notify_body(m, c, &d->body);
         break;
     case CONFIG_NOTIFY_EXEC:
-        notify_message_write(m, &d->body);
+        notify_message_write(m, "*", &d->body);
         break;
     case CONFIG_NOTIFY_SYSLOG:
         put_syslog_header(m, &d->body);

@@ -330,6 +330,17 @@ def test_delivery_survives_rejection_and_reload(server):
     hook.close()
 
 
+@pytest.mark.parametrize("line, keys", [("", []), ("meta = team, x", ["team"]), ("meta = *", ["password", "team"])])
+def test_a_webhook_receives_only_the_listed_metadata(server, line, keys):
+    meta = {"password": "hunter2", "team": "a"}
+    with closing(Hook()) as hook:
+        s = server(config=f"[notify a]\ntype = webhook\nurl = http://127.0.0.1:{hook.port}\ngroup_wait = 0\n{line}\n")
+        s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "META", "password", "hunter2", "META", "team", "a")
+        s.call("DEREGISTER", "web", "a", "CRASHED")
+        events = json.loads(wait_until(lambda: hook.requests)[0][3])["events"]
+    assert [event["meta"] for event in events if event["id"]] == [{key: meta[key] for key in keys}]
+
+
 # ── local delivery ──
 
 

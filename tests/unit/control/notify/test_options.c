@@ -22,7 +22,7 @@ static const char *required_keys(const char *key)
         {"from tls ", "type = mail\nto = a\n"},
         {"command ", "type = exec\n"},
         {"user ", "type = webhook\nurl = http://a\npassword_file = /p\n"},
-        {"format password_file secret_file ca_file ", "type = webhook\nurl = http://a\n"},
+        {"format meta password_file secret_file ca_file ", "type = webhook\nurl = http://a\n"},
     };
     char word[32];
     snprintf(word, sizeof(word), "%s ", key);
@@ -40,6 +40,7 @@ static void notify_options_match_the_specification(void **state)
         {"type", NULL, NULL, "Syslog", NULL, "", "sms", NULL, RELOADS},
         {"url", NULL, NULL, "http://a", "https://a:8443/b@c", NULL, "http://a:b@c/", NULL, RELOADS},
         {"format", "json", NULL, "slack", "alertmanager", "", "xml", NULL, RELOADS},
+        {"meta", "", NULL, "*", "team, version", NULL, NULL, NULL, RELOADS},
         {"server", "", NULL, "/dev/log", NULL, "https://a", "a:", NULL, RELOADS},
         {"tls", "yes", NULL, "no", "on", "", "maybe", NULL, RELOADS},
         {"to", "", NULL, "root", "a@b.example, c@d.example", NULL, "a b", NULL, RELOADS},

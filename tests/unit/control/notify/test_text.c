@@ -275,7 +275,7 @@ static void json_matches_exactly(void **state)
     struct alert_event n = critical("web-1", "said \"no\"\n", 4);
     n.spec = d;
     struct notify_message m = message(&n, 1);
-    notify_body(&m, &(struct config_notify){.format = CONFIG_FORMAT_JSON}, &out);
+    notify_body(&m, &(struct config_notify){.format = CONFIG_FORMAT_JSON, .meta = (char[]){"owner"}}, &out);
     assert_out(
         "{\"id\":\"00000000000004d2\",\"notifier\":\"ops\",\"sender\":\"node-a\",\"summary\":\"web: web-1 critical\","
         "\"time_us\":1797649230000000,\"severity\":\"warning\",\"repeat\":false,\"test\":false,\"services\":1,"

@@ -60,6 +60,7 @@ static const struct {
     {"service", "check", "as in a registration, it names no file, and only a [script] that the node offers to clients"},
     {"notify", "url server tls to from user format", "the section replaces the local one, with all its secrets"},
     {"notify", "services tags events severity group_wait repeat_interval quiet_hours", "a policy"},
+    {"notify", "meta", "it sends only metadata of instances, which every admin can read"},
     {"notify", "type", "exec needs a command, which is local"},
     {"notify", "password_file secret_file", "the shared value is the secret itself"},
     {"consul", "import", "the local token goes only to the local URL"},
