@@ -108,6 +108,14 @@ def test_consul_keeps_its_port_until_the_operator_takes_it(host):
     assert http_ports(host) == [8500]
 
 
+def test_a_consul_that_starts_at_the_next_boot_keeps_its_port(host):
+    host.path("/etc/systemd/system/consul.service").write_text(
+        "[Service]\nExecStart=/bin/true\n[Install]\nWantedBy=multi-user.target\n")
+    host.run("systemctl enable consul")
+    assert "are at 127.0.0.1:8510" in configure(host)
+    wait_until(lambda: http_ports(host) == [8510])
+
+
 def test_only_consul_moves_the_port_at_an_upgrade(host):
     assert "Consul" not in configure(host) + configure(host, "3.0.1")
     assert http_ports(host) == [8500]
