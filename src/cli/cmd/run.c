@@ -247,13 +247,26 @@ static void report_failed_start(const struct run *r, int status)
     client_close(&c);
 }
 
+/* Prints where the program listens, and returns true, if that is another address. */
+static bool report_other_listener(const struct registration *g)
+{
+    struct port_check p;
+    struct port_scan scan = {.is_read = false};
+    if (port_check_init(&p, g->address, (uint16_t)number_or(g->port, UINT16_MAX, 0), false, NULL))
+        (void)port_check_probe(&p, &scan, clock_mono_ms());
+    port_scan_fini(&scan);
+    if (p.listener == LISTENER_ELSEWHERE)
+        cli_fail(CLI_OK, "warning: the program is not served: %s", p.note);
+    return p.listener == LISTENER_ELSEWHERE;
+}
+
 /* Reports what has become due between two durations of the wait for the port. */
 static void report_wait(const struct run *r, uint64_t from_ms, uint64_t to_ms)
 {
     const struct registration *g = &r->registration;
-    if (from_ms < PORT_HINT_MS && to_ms >= PORT_HINT_MS)
+    if (from_ms < PORT_HINT_MS && to_ms >= PORT_HINT_MS && !report_other_listener(g))
         cli_fail(CLI_OK, "waiting for %s port %s to open", g->address, g->port);
-    if (from_ms < PORT_WARNING_MS && to_ms >= PORT_WARNING_MS)
+    if (from_ms < PORT_WARNING_MS && to_ms >= PORT_WARNING_MS && !report_other_listener(g))
         cli_fail(CLI_OK, "warning: the program is not served until its TCP port opens; for UDP, use --port %s/udp",
                  g->port);
     bool server_raises_alert = r->keepalive.lease.is_registered;

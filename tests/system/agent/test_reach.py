@@ -135,6 +135,14 @@ def test_a_check_of_the_served_address_gets_the_reason_too(site, server, is_hidd
     wait_until(lambda: site.serves(1) and len(site.instance(1)["checks"]) == 1)
 
 
+def test_run_says_where_its_program_listens(site, server):
+    site.start(server)
+    site.daemon(1, "127.0.0.1")
+    run = site.client(site.network[1].address, "run", "--service", "db", "--port", PORT, "--", "sleep", 60)
+    run.wait_error(ON_LOOPBACK)
+    assert site.serves()
+
+
 @pytest.mark.parametrize("number", [0, 1])
 def test_a_daemon_that_has_not_started_is_served_only_while_nothing_else_is(site, server, number):
     site.start(server)
