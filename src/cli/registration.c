@@ -267,6 +267,10 @@ size_t registration_argv(const struct registration *r, const char *holder, const
         argv[argc++] = attribute_table[ATTRIBUTE_CHECK].keyword;
         argv[argc++] = CHECK_UNREADY;
     }
+    if (*cstr_or_empty(r->default_id) != '\0' && registration_value(r, ATTRIBUTE_ID) == NULL) {
+        argv[argc++] = attribute_table[ATTRIBUTE_ID].keyword;
+        argv[argc++] = r->default_id;
+    }
     if (holder != NULL) {
         argv[argc++] = attribute_table[ATTRIBUTE_HOLDER].keyword;
         argv[argc++] = holder;

@@ -12,7 +12,7 @@
 #define REGISTRATION_KEY(id) ((id) + 1) /* offset by 1, because key 0 terminates an option table */
 #define REGISTRATION_KEYS    REGISTRATION_KEY(N_REGISTER_OPTIONS) /* the first key for a command's own options */
 
-#define REGISTRATION_ARGC_MAX (4 + CLIENT_ARGS_MAX + 4)
+#define REGISTRATION_ARGC_MAX (4 + CLIENT_ARGS_MAX + 6)
 
 #define REGISTRATION_ROW(keyword, name, usage, option, placeholder, help, ...)                                         \
     {REGISTRATION_KEY(ATTRIBUTE_##keyword), 0, option, placeholder, help},
@@ -30,6 +30,7 @@ struct registration {
     bool has_default_address;         /* The user has given none. */
     bool is_udp;                      /* The port takes UDP. */
     bool is_unready;                  /* CHECK_UNREADY replaces the checks. */
+    const char *default_id;           /* replaces the server's, unless it is NULL or "" */
     const char *holder;               /* the value of --holder, which is not in `options`, or NULL */
     size_t n_options;
     const char *options[CLIENT_ARGS_MAX]; /* REGISTER arguments after the port; values point into argv */

@@ -57,7 +57,10 @@ static void adopt_default(struct own_address *a, const char *info, const char *l
         CSTR_COPY(address, local); /* The server has found no uplink, but the user has. */
 
     if (host_is_loopback(address) && !a->is_configured) {
-        strcpy(a->text, follows_listener(a, info) ? a->outer : address);
+        bool is_outer = follows_listener(a, info);
+        if (is_outer)
+            spec_default_id(address, a->followed_port, a->id);
+        strcpy(a->text, is_outer ? a->outer : address);
         return;
     }
 
@@ -98,7 +101,7 @@ int own_address_update(struct own_address *a, struct client *c, bool is_register
     client_server_address(c, server);
     if (!is_registered)
         strcpy(a->text, local);
-    a->outer[0] = '\0';
+    a->outer[0] = a->id[0] = '\0';
     a->is_server_local = host_is_loopback(server) || strcmp(server, local) == 0;
     if (a->is_server_local)
         return ask_server(a, c, local, e);

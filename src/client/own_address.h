@@ -14,10 +14,11 @@ struct own_address {
     char outer[ADDRESS_TEXT_MAX];
     uint16_t followed_port; /* The caller may set these, and `text` is then `outer` if that port allows it. */
     bool is_udp;
-    const char *port;     /* the program's TCP port, or NULL if it must not be probed */
-    bool is_server_local; /* The server of the last update is on this host. */
-    bool is_configured;   /* That server's configuration sets its default address. */
-    bool has_warned;      /* The user knows that the program does not listen on the default address. */
+    char id[INSTANCE_ID_MAX + 1]; /* If not "", the default ID on loopback, which stays when `text` is `outer`. */
+    const char *port;             /* the program's TCP port, or NULL if it must not be probed */
+    bool is_server_local;         /* The server of the last update is on this host. */
+    bool is_configured;           /* That server's configuration sets its default address. */
+    bool has_warned;              /* The user knows that the program does not listen on the default address. */
 };
 
 /* Returns true if `address` is an IP address of this host. */

@@ -77,6 +77,7 @@ static int register_own_address(struct cli *cli, struct registration r, bool sho
     struct own_address own = {.followed_port = (uint16_t)number_or(r.port, UINT16_MAX, 0), .is_udp = r.is_udp};
     struct err e = {.code = 0};
     r.address = own.text;
+    r.default_id = own.id;
     if (should_keep)
         return keep_registered(cli, &r, &own);
     if (own_address_find(&own, &cli->client, &e) != 0)

@@ -335,6 +335,7 @@ static bool find_local_address(struct run *r)
     client_local_address(&c, r->local_address);
     client_close(&c);
     r->registration.address = strcpy(r->own_address.text, r->local_address);
+    r->registration.default_id = r->own_address.id;
     r->own_address.followed_port = (uint16_t)number_or(r->registration.port, UINT16_MAX, 0);
     r->own_address.is_udp = r->registration.is_udp;
     r->keepalive.own_address = &r->own_address;

@@ -127,6 +127,18 @@ static void default_id(struct spec_head *h)
     must(n > 0 && n <= INSTANCE_ID_MAX);
 }
 
+void spec_default_id(const char *address, uint16_t port, char out[INSTANCE_ID_MAX + 1])
+{
+    struct instance_spec *d;
+    char text[sizeof("65535")];
+    *decimal_put(text, port) = '\0';
+    out[0] = '\0';
+    if (spec_new(&(struct spec_input){.address = address, .port = text}, &(struct spec_limits){0}, &d, NULL) != 0)
+        return;
+    strcpy(out, d->id);
+    spec_unref(d);
+}
+
 /* Validates the ID and stores it with '-' for '_'. If `id` is NULL, it generates one. */
 static int parse_id(struct spec_head *h, const char *id, struct err *e)
 {

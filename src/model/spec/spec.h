@@ -189,7 +189,7 @@ bool spec_is_bound(const struct instance_spec *d);
 bool spec_probes_loopback(const struct instance_spec *d, const struct check_spec *fallback, bool is_local);
 /* Returns the metadata value for `key`, which `d` owns, or NULL if there is none. */
 const char *spec_meta(const struct instance_spec *d, const char *key);
-/* Returns whether a value of [dns] txt_meta has the key, or "*". */
+/* Returns whether a value of [dns] txt_meta or [notify] meta has the key, or "*". */
 bool meta_key_is_public(const char *key, const char *txt_meta);
 /* Returns whether the pair is public, and fits in a string of a TXT record. */
 bool meta_is_in_txt(const struct meta *pair, const char *txt_meta);
@@ -206,6 +206,8 @@ const struct named_port *spec_port(const struct instance_spec *d, const char *fo
 bool port_name_is_valid(const char *name); /* RFC 6335 section 5.1 */
 /* Like spec_port, for either protocol. TCP takes precedence. */
 const struct named_port *spec_any_port(const struct instance_spec *d, const char *folded);
+/* Writes the ID of an instance that states none, or "" if the address is invalid. */
+void spec_default_id(const char *address, uint16_t port, char out[INSTANCE_ID_MAX + 1]);
 /* Formats Consul's default CheckID for the check at index `k` of `n`. Returns `out`. */
 char *check_default_id(const char *service_id, size_t k, size_t n, char out[CHECK_ID_SIZE]);
 /* The same for a check of `d`, or for its service's default check. */

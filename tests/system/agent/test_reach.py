@@ -396,6 +396,22 @@ def test_on_a_single_host_the_address_follows_the_listener(site, server, start_a
     wait_until(lambda: [(i["address"], i["state"]) for i in listed(s, "db")] == [("127.0.0.1", "critical")])
 
 
+@pytest.mark.parametrize("client", ["file", "agent", "run", "keep", "register"])
+def test_on_a_single_host_the_id_and_the_drain_outlast_a_move(site, server, start_agent, client):
+    s = site.start(server, is_single=True)
+    with site.daemon(0, "127.0.0.1"):
+        register(site, s, start_agent, client)
+        wait_served(s, "db", "127.0.0.1")
+        wait_until(lambda: len(listed(s, "db")) == 1 and (client != "agent" or listed(s, "db")[0].get("keeper")))
+        id = listed(s, "db")[0]["id"]
+        s.cli("drain", "db", id)
+    site.daemon(0)
+    if client == "register":
+        register(site, s, start_agent, client)
+    wait_until(lambda: [(i["id"], i["address"]) for i in listed(s, "db")] == [(id, site.network[0].address)])
+    assert served(s, "db") == []
+
+
 def test_on_a_single_host_a_stated_address_stays(site, server):
     s = site.start(server, is_single=True)
     site.daemon(0)
