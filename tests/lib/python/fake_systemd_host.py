@@ -9,6 +9,7 @@ import subprocess
 from pathlib import Path
 
 import tools
+from agent_site import UNWATCHED
 from waiting import wait_until
 
 PROGRAMS = Path(os.environ["ROLLCALL"]).parent
@@ -86,7 +87,7 @@ class FakeSystemdHost:
         wait_until(lambda: live() == list(names))
 
     def add_service(self, name):
-        definition = {"service": {"name": name, "port": 80}}
+        definition = {"service": {"name": name, "port": 80, **UNWATCHED}}
         self.path(f"/etc/rollcall/services.d/{name}.json").write_text(json.dumps(definition))
 
     def resolve(self, server, service):

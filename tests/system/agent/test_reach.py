@@ -205,6 +205,13 @@ def test_a_port_that_a_firewall_hides_is_served_with_the_reason(site, server):
     site.assert_explained(ON_LOOPBACK)
 
 
+def test_the_servers_own_loopback_does_not_speak_for_another_host(site, server):
+    site.start(server)
+    site.daemon(0)
+    site.define(1, address="127.0.0.1")
+    wait_until(lambda: [i.get("finding") for i in listed(site.servers[0], "db")] in (["unverified"], ["closed"]))
+
+
 def test_the_server_sends_one_syn_every_7_s(site, server):
     def n_syns():
         with site.network[1]:

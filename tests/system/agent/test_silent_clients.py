@@ -124,7 +124,8 @@ def test_a_host_that_alone_is_cut_off_keeps_its_member_and_its_udp_service_until
     def names():
         return site.resolves("m1.db") + site.resolves("stats")
 
-    site.listen(A, 80)
+    for address in A, B:
+        site.listen(address, 80)
     site.agent(A, {"name": "db", "id": "m1", "port": 80}, {"name": "stats", "port": "8125/udp"})
     site.agent(B, {"name": "db", "id": "m2", "port": 80})
     wait_until(lambda: names() == [A, A] and site.serves(db=[A, B]))
@@ -163,8 +164,8 @@ def test_an_expired_certificate_removes_no_working_instance(site):
 def test_one_silent_host_keeps_only_what_is_needed(site):
     """The server must not take its own port for that of the host's loopback."""
     own = site.listen(SERVER, 81)
-    for port in 80, 82:
-        site.listen(A, port)
+    for address, port in (A, 80), (A, 82), (B, 80):
+        site.listen(address, port)
     agent = site.agent(A, {"name": "web", "port": 80}, {"name": "sole", "port": 80}, {"name": "reused", "port": 82},
                        {"name": "local", "address": "127.0.0.1", "port": 81})
     site.agent(B, {"name": "web", "port": 80})
@@ -227,6 +228,7 @@ def test_the_alert_names_a_host_that_also_has_other_clients_even_after_a_restart
 @pytest.mark.extended
 def test_a_member_under_run_keeps_its_name_while_it_is_cut_off_and_listens(site):
     backend = site.listen(A, 80)
+    site.listen(B, 80)
     site.keep(B, "db", B, 80)
     site.client(A, "run", "--service", "db", "--port", 80, "--address", A, "--id", "m1", "--", "sleep", 600)
     wait_until(lambda: site.serves(db=[A, B]))

@@ -149,7 +149,7 @@ def test_a_standalone_server_gains_a_second_host_with_two_commands(boot):
         ip address add 2001:db8::1/64 dev eth0 nodad""")
     start_standalone_server(a, is_on_network=False)
     wait_until(lambda: author_of(a, "own"))
-    a.run("rollcall set own 127.0.0.1:80 --weight 7; rollcall register local 127.0.0.1 80 --ttl 0")
+    a.run(f"rollcall set own {a.address}:80 --weight 7; rollcall register local 127.0.0.1 80 --ttl 0")
     answers = watch_name(a, "own")
     assert "loopback addresses of: local\n" in a.run("rollcall cluster init").stderr
     [own] = json.loads(a.run("rollcall ls --json own").stdout)
@@ -284,7 +284,7 @@ def test_init_hands_over_many_instances_before_their_leases_end(boot):
     services = [{"name": f"s{n}", "port": 80} for n in range(150)]
     a.path("/run/own/many.json").write_text(json.dumps({"services": services}))
     wait_until(lambda: author_of(a, "s149"))
-    a.run("rollcall drain s99 127.0.0.1:80; rollcall cluster init")
+    a.run(f"rollcall drain s99 {a.address}:80; rollcall cluster init")
     instances = json.loads(a.run("rollcall export").stdout)["services"]
     assert len(instances) == 151 and {instance["address"] for instance in instances} == {a.address}
     assert [instance["name"] for instance in instances if instance.get("draining")] == ["s99"]
@@ -461,7 +461,7 @@ def test_leaked_invitation_is_revoked(boot):
     invite = "invite --host web --write web"
     for host in app, thief:
         host.join(a, invite)
-    app.path("/etc/rollcall/services.d/web.json").write_text(json.dumps({"service": {"name": "web", "port": 80}}))
+    app.add_service("web")
     thief.run("rollcall register web 10.0.0.66 80 --ttl 0")
     wait_until(lambda: len(a.resolve(a, "web")) == 2)
 
