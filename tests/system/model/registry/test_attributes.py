@@ -54,8 +54,9 @@ def test_attributes_survive_restart_backup_and_update(server):
     other.cli("restore", s.path("backup.json"))
     assert listed(other) == {**everything, "holder": None}, "backup and restore changed an attribute"
     check = json.dumps({"Name": "more", "ServiceID": "web:a", "TTL": "20s"}).encode()
-    urllib.request.urlopen(urllib.request.Request(f"http://{s.http}/v1/agent/check/register", check, method="PUT"),
-                           timeout=20).close()
+    client = {"X-Forwarded-For": SAMPLES["CLIENT"][0]}  # The instance belongs to that host's Consul agent.
+    request = urllib.request.Request(f"http://{s.http}/v1/agent/check/register", check, client, method="PUT")
+    urllib.request.urlopen(request, timeout=20).close()
     changed = listed(s)
     assert changed["checks"] == ["ttl 15s", "ttl 20s"] and changed["meta"]["k"] == "v"
     assert {**changed, "checks": ["ttl 15s"], "meta": {"k": "v"}} == everything, "adding a check changed an attribute"

@@ -77,6 +77,8 @@ def test_only_the_owner_of_a_failing_instance_gives_its_remaining_time(cluster):
     add(owner, 1)
     give_grade(owner, 1, "last_resort")
     assert "more if it keeps failing." in owner.cli("explain", "web").stdout
+    wait_until(lambda: "more if it keeps failing." in other.cli("explain", "web", check=False).stdout)  # It asks there.
+    owner.kill()
     wait_until(lambda: "or until its checks have failed for 27s." in other.cli("explain", "web").stdout)
 
 
