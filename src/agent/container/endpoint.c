@@ -510,6 +510,9 @@ int endpoint_choose(const struct translation_input *in, const struct labels *l, 
                    "the host's address is %s, which other hosts and containers cannot reach; give the agent "
                    "--address, or address under [agent] in client.conf\n",
                    agent->host_address);
+    /* A published port may have no listener for the address to follow. See prefer_route_address. */
+    if (has_host_address && host_is_loopback(agent->host_address) && !api_uses_host_network(provider))
+        CSTR_COPY(out->address, agent->host_address);
 
     struct port_choices *c = &out->choices;
     if (out->inner.is_udp || reach_port(out, in, out->inner) == 0)

@@ -56,13 +56,13 @@ def test_another_container_reaches_a_published_port_on_a_single_host(host):
 
 
 @only_docker
-def test_other_containers_on_a_single_host_keep_their_addresses(host):
+def test_other_containers_on_a_single_host_get_an_address_that_they_listen_on(host):
     host.use_local_server()
     host.start_agent()
     private = host.start_container("private", f"{WEB} -p {LOOPBACK}:8081:80")
     host.start_container("labelled", f"{WEB} -p 8082:80 -l rollcall.address={LOOPBACK}")
     host.start_container("shared", f"{WEB} --network host")
-    host.wait_served(private, (LOOPBACK, 8082), (LOOPBACK, 80))
+    host.wait_served(private, (LOOPBACK, 8082), (HOST_ADDRESS, 80))
 
 
 @only_docker

@@ -269,8 +269,8 @@ static void test_the_default_route_replaces_loopback_only_for_a_port_on_all_addr
         {ROUTE_V4, .networks = NETWORK("host", ""), .mode = "host", .expected = "web HOST 80"},
         {ROUTE_V6, .labels = WEB_AND("port.m", "80"), .ports = ANY_8080, .expected = "web 2001:db8::9 8081 m=8081"},
         {ROUTE_V6, .labels = WEB_AND("address", "a.example"), .ports = ANY_8080, .expected = "web a.example 8080"},
-        {ROUTE_V6, .ports = "'80/tcp':[" BOUND("0.0.0.0", "81") "]", .expected = "web HOST 81"},
-        {ROUTE_V6, .ports = "'80/tcp':[" BOUND("", "81") "]", .expected = "web HOST 81"},
+        {ROUTE_V6, .ports = "'80/tcp':[" BOUND("0.0.0.0", "81") "]", .expected = "web 127.0.0.1 81"},
+        {ROUTE_V6, .ports = "'80/tcp':[" BOUND("", "81") "]", .expected = "web 127.0.0.1 81"},
     };
     CHECK_ROWS(rows);
 }
