@@ -14,7 +14,7 @@
 #define PROBE_DELAY_MIN_MS         50U
 #define PROBE_DELAY_MAX_MS         5000U
 #define PROBE_DELAY_ADDRESS_MAX_MS 60000U /* Most servers never open their second address. */
-#define PROBE_DELAY_ORPHAN_MS      1000U
+#define PROBE_DELAY_DOUBT_MS       1000U
 #define PROBE_DELAY_DIVISOR        10 /* Probing adds at most a tenth to the time that a container takes to start. */
 
 bool lifecycle_is_current(const struct container_lifecycle *l, double event_s)
@@ -110,8 +110,10 @@ bool lifecycle_inspected(struct container_lifecycle *l, const struct api_state *
 void lifecycle_probed(struct container_lifecycle *l, enum port_state result, uint64_t now_ms)
 {
     l->probed_ms = now_ms;
-    bool may_be_busy = result == PORT_UNREACHABLE && lifecycle_watches_port(l) && l->orphan_until_ms == 0;
-    if (result == PORT_UNKNOWN || may_be_busy)
+    bool is_watched = lifecycle_watches_port(l) && l->orphan_until_ms == 0;
+    l->may_be_stopping = is_watched && result == PORT_CLOSED && !l->may_be_stopping;
+    bool may_be_busy = is_watched && result == PORT_UNREACHABLE;
+    if (result == PORT_UNKNOWN || may_be_busy || l->may_be_stopping)
         return;
     l->port = result;
     if (result == PORT_UNREACHABLE && l->was_open)
@@ -223,8 +225,8 @@ uint64_t lifecycle_next_probe_ms(const struct container_lifecycle *l)
     bool seeks_port = l->has_better_port || (has_alternatives(l) && l->port == PORT_CLOSED);
     if (l->port == PORT_UNKNOWN || awaits_port(l) || seeks_port)
         return back_off_ms(l, PROBE_DELAY_MAX_MS);
-    if (l->orphan_until_ms != 0 && l->was_open)
-        return l->probed_ms + PROBE_DELAY_ORPHAN_MS;
+    if ((l->orphan_until_ms != 0 && l->was_open) || l->may_be_stopping)
+        return l->probed_ms + PROBE_DELAY_DOUBT_MS;
     uint64_t watch_ms = LIFECYCLE_NEVER;
     if (lifecycle_watches_port(l)) /* All containers share a wakeup. */
         watch_ms = (l->probed_ms / CHECK_ADAPTIVE_INTERVAL_MS + 1) * CHECK_ADAPTIVE_INTERVAL_MS;

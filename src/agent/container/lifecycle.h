@@ -38,6 +38,7 @@ struct container_lifecycle { /* initially zero */
     /* The caller sets these after each inspection, from the translation. */
     bool has_other_ports, has_better_port, is_port_optional, is_dual_stack, is_proxied;
     bool was_open;
+    bool may_be_stopping;        /* Its watched port has refused once. The caller inspects it before the next probe. */
     enum port_state port;        /* PORT_OPEN if it is open at any address */
     struct dual_stack addresses; /* Each is PORT_UNKNOWN until it has accepted or refused a connection. */
     uint64_t waiting_since_ms, probed_ms;

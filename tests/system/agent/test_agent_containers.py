@@ -862,3 +862,16 @@ def test_a_container_leaves_within_4_s_of_the_death_of_its_program(host):
     host.start_agent()
     sometimes(leaves_in_time)
     assert select.select([survivor.listener], [], [], 0)[0] == [], "its program sees no connection"
+
+
+@pytest.mark.parametrize("flavor", [flavor for flavor in FLAVORS if "podman" in flavor][-1:])
+def test_a_port_that_closes_during_a_stop_is_no_failure(host):
+    """Podman sends no event until the container has ended."""
+    survivor, stopping = host.engine.run("a", WEB), host.engine.run("b", WEB)
+    host.start_agent()
+    host.wait_served(survivor, stopping)
+    host.catch_up()
+    stopping.begin_stop()
+    stopping.close_port()
+    host.wait_state(stopping, "draining")
+    assert alerts(host.server, "web") == []

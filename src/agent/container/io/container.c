@@ -296,6 +296,8 @@ static void end_choice(struct container *c, enum port_state result)
     if (c->probed_choice < choices->main)
         result = PORT_UNKNOWN;
     lifecycle_probed(&c->lifecycle, result, clock_mono_ms());
+    if (c->lifecycle.may_be_stopping)
+        container_request_inspection(c);
 
     if (c->lifecycle.port == PORT_UNREACHABLE && c->state.health == CHECK_NONE && c->state.provider_restarted_s == 0)
         log_event(LOG_LEVEL_WARN, "container_unreachable", "container", c->name, "address",

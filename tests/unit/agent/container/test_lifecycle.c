@@ -62,11 +62,14 @@ static void test_open_port_stays_watched_unless_a_proxy_has_it(void **state)
     assert_in_range(lifecycle_next_probe_ms(&l), T0_MS + 1, T0_MS + 1500);
     lifecycle_probed(&l, PORT_UNREACHABLE, T0_MS + 1500); /* Its accept queue may be full. */
     assert_int_equal(lifecycle_verdict(&l).health, CHECK_PASSING);
-    lifecycle_probed(&l, PORT_CLOSED, T0_MS + 3000);
+    lifecycle_probed(&l, PORT_CLOSED, T0_MS + 3000); /* It may be stopping. */
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_PASSING);
+    assert_int_equal(lifecycle_next_probe_ms(&l), T0_MS + 4000);
+    lifecycle_probed(&l, PORT_CLOSED, T0_MS + 4000);
     assert_int_equal(lifecycle_verdict(&l).health, CHECK_CRITICAL);
 
     l.is_proxied = true;
-    lifecycle_probed(&l, PORT_OPEN, T0_MS + 3050);
+    lifecycle_probed(&l, PORT_OPEN, T0_MS + 4050);
     assert_int_equal(lifecycle_next_probe_ms(&l), LIFECYCLE_NEVER);
 }
 
