@@ -138,6 +138,7 @@ static int start_protocol(struct server *s, void *self, const struct module_sett
         .daemon = server_callbacks(s),
         .lifecycle = &s->lifecycle,
         .sockets = &s->sockets,
+        .local_client_address = s->network->address.for_local_clients,
         .core = s->core,
         .alerting = s->alerting,
         .querylog = querylog_module_log(s->querylog),

@@ -21,7 +21,7 @@ COMMANDS = (
     "HOSTINFO h1 app1 10.0.0.1 2.1.0 fresh", "HOSTS")
 
 # These make the publisher build responses, which it then keeps up to date. They run after the other requests.
-LAST_COMMANDS = ("PICK web", "PICK web TAG blue", "EXPLAIN web")
+LAST_COMMANDS = ("PICK web", "PICK web TAG blue", "RESOLVE web", "EXPLAIN web")
 
 READS = (
     FILTER, "/v1/health/service/web", "/v1/health/service/web?tag=none", "/v1/health/service/web?near=_agent&pretty",

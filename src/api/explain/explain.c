@@ -656,14 +656,8 @@ static bool is_relative(const struct render_context *context, const char *text)
 static void look_up(struct explanation *x, const char *text, struct dns_name *name)
 {
     publish_lookup(x->context->publisher, name, &x->match);
-    if (x->match.is_local || !is_relative(x->context, text))
-        return;
-    const struct dns_name *apex = publish_domain_at(x->context->publisher, 0);
-    if (apex == NULL || name->len + apex->len > DNS_NAME_MAX)
-        return;
-    memcpy(name->wire + name->len - 1, apex->wire, apex->len); /* replaces the root label */
-    name->len += apex->len - 1;
-    publish_lookup(x->context->publisher, name, &x->match);
+    if (!x->match.is_local && is_relative(x->context, text) && publish_append_domain(x->context->publisher, name))
+        publish_lookup(x->context->publisher, name, &x->match);
 }
 
 /* Removes from the match all that depends on services that the client may not read. */

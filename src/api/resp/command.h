@@ -87,6 +87,7 @@ struct command_server {
     const struct registry_options *options; /* limits on lease durations and instance spec sizes */
     const struct loop_time *time;           /* time of the current event loop iteration */
     const char *version;
+    const char *local_client_address;   /* for an instance that a client on this host registers without one */
     const struct access_tokens *tokens; /* NULL if authentication is not required */
     metrics_collect_fn *collect;        /* emits all metrics of the server, for INFO */
     void (*each_client)(void *daemon, access_client_fn *visit, void *arg); /* of the protocol and HTTP; may be NULL */

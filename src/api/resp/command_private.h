@@ -13,8 +13,8 @@ typedef enum command_outcome command_handler(struct command_call *call);
 command_handler command_register, command_renew, command_heartbeat, command_deregister, command_drain, command_report,
     command_override, command_host, command_agent;
 /* command_read.c */
-command_handler command_pick, command_list, command_regions, command_explain, command_nodes, command_zone,
-    command_virtual;
+command_handler command_pick, command_resolve, command_list, command_regions, command_explain, command_nodes,
+    command_zone, command_virtual;
 /* Takes ownership of the listing and writes its first part; the connection sends the rest. */
 enum command_outcome command_start_listing(struct command_call *call, struct listing *listing);
 /* command_watch.c */

@@ -1,12 +1,14 @@
-/* Commands that read the registry: PICK selects one instance, LIST lists services or instances, REGIONS shows which
- * regions serve each region's clients, EXPLAIN says whether and why a name resolves, NODES lists the cluster, and ZONE
- * the static records. */
+/* Commands that read the registry: PICK selects one instance, RESOLVE lists those that a name has in DNS, LIST lists
+ * services or instances, REGIONS shows which regions serve each region's clients, EXPLAIN says whether and why a name
+ * resolves, NODES lists the cluster, and ZONE the static records. */
+#include <stdlib.h>
 
 #include "api/explain/explain.h"
 #include "api/resp/command_private.h"
 #include "api/resp/listing.h"
 #include "api/resp/resp_backend.h"
 #include "nameserver/publish/resolve.h"
+#include "nameserver/publish/targets.h"
 
 /* ── PICK ── */
 
@@ -74,6 +76,62 @@ enum command_outcome command_pick(struct command_call *call)
     resp_text(&call->reply, picked_address(call->server->registry, &pick, address));
     resp_int(&call->reply, pick.port);
     resp_text(&call->reply, pick.instance->spec->id);
+    return COMMAND_REPLIED;
+}
+
+/* ── RESOLVE ── */
+
+/* Looks up a name in a local domain, or else in the first one. On failure, writes an error reply and returns false. */
+static bool look_up_service_name(struct command_call *call, const char *text, struct publish_lookup *match)
+{
+    struct publisher *p = call->server->publisher;
+    struct dns_name name;
+
+    if (dns_name_parse(text, &name, NULL) != 0) {
+        command_bad_arg(call, 1, "a name such as web or v2.web");
+        return false;
+    }
+    dns_name_fold_exact(&name);
+    publish_strip_own_subdomain(p, &name);
+    publish_lookup(p, &name, match);
+    if (!match->is_local && !match->is_remote && publish_append_domain(p, &name)) {
+        publish_strip_own_subdomain(p, &name);
+        publish_lookup(p, &name, match);
+    }
+
+    if (match->service_label[0] == '\0' || match->is_static) {
+        command_fail(call, ERR_BADARG, "\"%.120s\" is not the name of a service of this cluster; look it up in DNS",
+                     text);
+        return false;
+    }
+    return command_authorize(call, RIGHT_READ, match->service_label);
+}
+
+/* RESOLVE <name>: replies with the address, port, ID and weight of each instance that the name has in DNS for this
+ * client. The list is not streamed, because a caller replaces its own with it, and so needs a snapshot. */
+enum command_outcome command_resolve(struct command_call *call)
+{
+    struct publisher *p = call->server->publisher;
+    char address[IP_ADDRESS_TEXT_MAX];
+    struct publish_lookup match;
+
+    if (!look_up_service_name(call, call->argv[1].text, &match))
+        return COMMAND_REPLIED;
+    if (publish_is_withheld(p, match.service_label))
+        return command_fail(call, ERR_UNAVAILABLE, "the service has crashed this server; ask another");
+
+    struct targets targets = targets_for(p, call->client->address, call->client->address_len);
+    targets_collect(&targets, match);
+    resp_array(&call->reply, targets.n);
+    for (size_t k = 0; k < targets.n; k++) {
+        const struct name_target *t = &targets.items[k];
+        resp_array(&call->reply, 4);
+        resp_text(&call->reply, ip_endpoint_address(&t->at, address));
+        resp_int(&call->reply, t->at.port);
+        resp_text(&call->reply, t->instance->spec->id);
+        resp_int(&call->reply, t->share);
+    }
+    free(targets.items);
     return COMMAND_REPLIED;
 }
 

@@ -61,12 +61,12 @@ static size_t n_values_of(const struct attribute *option)
     return option->type == ATTR_MAP ? 2 : 1; /* A map entry has a key and a value. */
 }
 
-/* Parses the options from argv[4] on. On failure, writes an error reply and returns false. */
-static bool register_parse(struct command_call *call, struct register_args *args)
+/* Parses the options from argv[first] on. On failure, writes an error reply and returns false. */
+static bool register_parse(struct command_call *call, size_t first, struct register_args *args)
 {
     const struct attribute_lists lists = {args->tags, args->checks, args->meta, args->ports, args->region_addresses};
 
-    for (size_t i = 4; i < call->argc;) {
+    for (size_t i = first; i < call->argc;) {
         enum attribute_id id = find_option(&call->argv[i]);
         if (id == N_REGISTER_OPTIONS || attribute_table[id].is_internal) {
             (void)reply_unknown_option(call, i);
@@ -144,7 +144,21 @@ static const char *keeper_of(const struct command_call *call, const struct spec_
     return own_host(call, out);
 }
 
-/* REGISTER <service> <address> <port> [options]: builds the instance spec and returns COMMAND_EVENT, whose event holds
+/* Recognizes "80" and "53/udp". Neither is an address or a host name. */
+static bool is_port(const char *text)
+{
+    size_t n_digits = strspn(text, "0123456789");
+    return n_digits > 0 && (text[n_digits] == '\0' || text[n_digits] == '/');
+}
+
+/* Returns the address of an instance that is registered without one. Consul's API has the same rule. */
+static const char *default_address(const struct command_call *call)
+{
+    const struct access_client *client = &call->client->access;
+    return client->is_local ? call->server->local_client_address : client->address;
+}
+
+/* REGISTER <service> [address] <port> [options]: builds the instance spec and returns COMMAND_EVENT, whose event holds
  * a reference to it, or writes an error reply. */
 enum command_outcome command_register(struct command_call *call)
 {
@@ -153,8 +167,13 @@ enum command_outcome command_register(struct command_call *call)
     struct instance_spec *spec;
     struct err e;
 
-    args.in = (struct spec_input){.address = call->argv[2].text, .port = call->argv[3].text};
-    if (!register_parse(call, &args))
+    bool has_address = !is_port(call->argv[2].text);
+    size_t port_at = has_address ? 3 : 2;
+    if (port_at == call->argc)
+        return command_bad_arg(call, 2, "a port, or an address that a port follows");
+    args.in = (struct spec_input){.address = has_address ? call->argv[2].text : default_address(call),
+                                  .port = call->argv[port_at].text};
+    if (!register_parse(call, port_at + 1, &args))
         return COMMAND_REPLIED;
     if (!parse_lease(call, &args))
         return COMMAND_REPLIED;

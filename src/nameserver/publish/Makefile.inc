@@ -23,6 +23,8 @@ libpublish_a_SOURCES = \
 	src/nameserver/publish/stated.c \
 	src/nameserver/publish/static.c \
 	src/nameserver/publish/static_text.c \
+	src/nameserver/publish/targets.c \
+	src/nameserver/publish/targets.h \
 	src/nameserver/publish/virtual.c \
 	src/nameserver/publish/virtual.h \
 	src/nameserver/publish/withhold.c

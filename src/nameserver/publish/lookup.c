@@ -174,6 +174,7 @@ static void lookup_service(const struct publisher *p, struct name_parts parts, s
         if (parts.label != NULL)
             out->label = n->shared.label;
         out->is_id = n->shared.kind == NAME_STATED_ID;
+        out->name = n;
         out->at.list = pub_latest_list(n);
     }
 
@@ -247,8 +248,10 @@ void publish_lookup(struct publisher *p, const struct dns_name *name, struct pub
     const struct answer_node *node = snapshot_get(p->db, snap, name, 0);
     out->is_host = node != NULL && node->is_published && node->is_host;
     const struct snapshot_domain *d = snapshot_domain_of(snap, name->wire, name->len);
-    if (d == NULL)
+    if (d == NULL) {
+        out->is_remote = snapshot_is_remote(snap, name->wire, name->len);
         return;
+    }
 
     out->is_local = true;
     const struct response_template *supplement = snapshot_get_supplement(p->db, snap, name);
@@ -278,6 +281,7 @@ void publish_lookup_drop_service(struct publish_lookup *lookup)
     lookup->is_id = false;
     lookup->is_peers = false;
     lookup->is_balanced = false;
+    lookup->name = NULL;
     lookup->only = NULL;
     lookup->at = (struct member_cursor){.list = NULL};
 }
@@ -320,6 +324,16 @@ const struct dns_name *publish_domain_at(const struct publisher *p, size_t i)
     if (snap == NULL || i >= snap->n_domains)
         return NULL;
     return &snap->domains[i].apex;
+}
+
+bool publish_append_domain(const struct publisher *p, struct dns_name *name)
+{
+    const struct dns_name *apex = publish_domain_at(p, 0);
+    if (apex == NULL || name->len + apex->len > DNS_NAME_MAX)
+        return false;
+    memcpy(name->wire + name->len - 1, apex->wire, apex->len); /* replaces the root label */
+    name->len += apex->len - 1;
+    return true;
 }
 
 /* ── the instances at an address ── */

@@ -155,12 +155,14 @@ struct publish_lookup {
     bool is_all;                      /* The name starts with "all.", so it includes standby instances. */
     bool is_balanced;                 /* Load balancing may omit addresses from its responses, in some region. */
     bool is_local, is_static;         /* The name is in a local domain; static zone data defines it alone. */
+    bool is_remote;                   /* The name is in the subdomain of another cluster. */
     bool has_supplement;              /* The zone file has records at the name that replace only their own types. */
     bool has_static_srv;              /* SRV is one of those types. */
     bool is_host;                     /* The name or reverse name of a host, which counts as static. */
     bool is_service_static;           /* Static zone data defines SERVICE.DOMAIN or *.SERVICE.DOMAIN. */
     bool may_be_covered;              /* Its domain has wildcards, delegations or DNAME records. */
     char service_label[DNS_NAME_MAX]; /* The name's normalised service, registered or not, or "". */
+    const struct pub_name *name;      /* For publish/; NULL for an exact ID. */
     const struct instance *only;      /* This and `at` are the private iterator state of publish_lookup_next. */
     struct member_cursor at;
 };
@@ -205,6 +207,8 @@ bool publish_strip_own_subdomain(const struct publisher *p, struct dns_name *nam
 bool publish_is_service_name(const struct publisher *p, const char *host, const char *service);
 /* Returns the apex of the i-th local domain, or NULL if `i` is out of range. */
 const struct dns_name *publish_domain_at(const struct publisher *p, size_t i);
+/* Appends the first local domain to a relative name. Returns false, and changes nothing, if it does not fit. */
+bool publish_append_domain(const struct publisher *p, struct dns_name *name);
 /* Appends one page of a domain's static records as lines "OWNER TTL IN TYPE RDATA", with tabs between these. `*cursor`
  * is 0 for the first page and after the last, and is valid while publish_zone_version stays the same. Returns 0, or
  * ERR_NOTFOUND if the lower-case `apex` is not a local domain. */

@@ -9,12 +9,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/array.h"
 #include "base/xalloc.h"
 #include "nameserver/publish/private.h"
+#include "nameserver/publish/targets.h"
 
-#define EXAMINED_MAX 5000                /* Addresses per name. Aliases could otherwise multiply them. */
-#define SLOT_WEIGHT  (UINT64_C(1) << 24) /* The weight of one of the SPILLOVER_SLOTS during spillover. */
+#define EXAMINED_MAX 5000 /* Addresses per name. Aliases could otherwise multiply them. */
 
 /* ── the table ── */
 
@@ -88,37 +87,11 @@ const struct config_virtual *publish_virtuals(const struct publisher *p, const c
 
 /* ── candidates ── */
 
-struct virtual_candidate {
-    struct ip_endpoint at;
-    uint16_t priority;
-    uint8_t region;  /* 0 if it is in all regions. */
-    uint32_t weight; /* Its part of the instance's weight, in HOST_WEIGHT_UNIT. */
-    uint64_t share;  /* Its weight as a target, or 0 if it is none. */
-    bool is_up;
-};
-
 struct virtual_search {
-    const struct publisher *p;
+    struct targets targets;
     bool is_v6;
-    uint8_t client_region;
-    struct virtual_candidate *items;
-    size_t n, cap, n_examined;
+    size_t n_examined;
 };
-
-/* Returns the addresses at which the client reaches the instance. They point into the registry. */
-static struct address_set addresses_of(const struct virtual_search *s, const struct instance *i)
-{
-    const struct instance_spec *d = i->spec;
-    const struct region_address *regional = regions_address(s->p->regions, d, s->client_region);
-    if (regional != NULL)
-        return (struct address_set){&regional->v4, &regional->v6, .n_v4 = regional->has_v4, .n_v6 = regional->has_v6};
-    if (!d->has_host)
-        return (struct address_set){&d->v4, d->has_v6 ? &d->more->v6 : NULL, .n_v4 = d->has_v4, .n_v6 = d->has_v6};
-    const struct address_set *resolved = registry_addresses(s->p->registry, i);
-    if (resolved == NULL)
-        return (struct address_set){.n_v4 = 0};
-    return *resolved;
-}
 
 /* Any client that may register chooses these addresses, and every host will connect to them. */
 static bool is_usable(const struct pub_virtuals *t, const struct ip_endpoint *at)
@@ -130,18 +103,12 @@ static bool is_usable(const struct pub_virtuals *t, const struct ip_endpoint *at
 /* Adds the instance's usable addresses, which share its weight. */
 static void add_instance(struct virtual_search *s, const struct instance *i)
 {
-    const struct address_set set = addresses_of(s, i);
+    const struct address_set set = targets_addresses_of(&s->targets, i);
     unsigned n = s->is_v6 ? set.n_v6 : set.n_v4;
     for (unsigned k = 0; k < n && s->n_examined < EXAMINED_MAX; k++, s->n_examined++) {
         const struct ip_endpoint at = ip_endpoint_of(s->is_v6, s->is_v6 ? set.v6[k] : set.v4[k], i->spec->port);
-        if (!is_usable(&s->p->virtuals, &at))
-            continue;
-        s->items = array_reserve(s->items, sizeof(*s->items), s->n, &s->cap, 16);
-        s->items[s->n++] = (struct virtual_candidate){.at = at,
-                                                      .is_up = instance_grade(i) == GRADE_UP,
-                                                      .priority = instance_priority(i),
-                                                      .region = pub_region_of(s->p->regions, i->spec),
-                                                      .weight = MAX(instance_srv_weight(i) * HOST_WEIGHT_UNIT / n, 1)};
+        if (is_usable(&s->targets.publisher->virtuals, &at))
+            targets_add(&s->targets, i, at, n);
     }
 }
 
@@ -152,9 +119,9 @@ static void consider(struct virtual_search *s, const struct instance *i, struct 
     out->n_tag_holders++;
     if (!served_rules[instance_reason(i, rules)].is_in_name)
         return;
-    size_t n_before = s->n;
+    size_t n_before = s->targets.n;
     add_instance(s, i);
-    if (s->n == n_before)
+    if (s->targets.n == n_before)
         out->n_unusable++;
 }
 
@@ -198,71 +165,22 @@ static void collect_demoted(const struct virtual_search *s, const struct service
     LIST_FOR_EACH (const struct instance, i, &service->ordered, link) {
         if (!i->spec->is_demoted || has_tag(i->spec, tag))
             continue;
-        const struct address_set set = addresses_of(s, i);
+        const struct address_set set = targets_addresses_of(&s->targets, i);
         unsigned n = s->is_v6 ? set.n_v6 : set.n_v4;
         if (n > 0 && out->n_demoted < VIRTUAL_DEMOTED_MAX)
             out->demoted[out->n_demoted++] = ip_endpoint_of(s->is_v6, s->is_v6 ? set.v6[0] : set.v4[0], i->spec->port);
     }
 }
 
-/* ── weights ── */
-
-static bool is_in_region(const struct virtual_candidate *c, uint8_t region)
-{
-    return region == 0 || c->region == 0 || c->region == region;
-}
-
-/* Divides `slots` of the SPILLOVER_SLOTS among the candidates with the lowest priority value in a region, or in all
- * regions for 0. If it has all slots, the weights keep their exact ratios. Returns false if it has no candidate. */
-static bool share_out(struct virtual_search *s, uint8_t region, unsigned slots)
-{
-    uint16_t lowest = UINT16_MAX;
-    uint64_t total = 0;
-    for (const struct virtual_candidate *c = s->items; c < s->items + s->n; c++) {
-        if (!is_in_region(c, region) || c->priority > lowest)
-            continue;
-        if (c->priority < lowest)
-            total = 0;
-        lowest = c->priority;
-        total += c->weight;
-    }
-
-    for (struct virtual_candidate *c = s->items; c < s->items + s->n; c++) {
-        if (!is_in_region(c, region) || c->priority != lowest)
-            continue;
-        if (slots == SPILLOVER_SLOTS)
-            c->share = c->weight;
-        else
-            c->share += MAX(slots * SLOT_WEIGHT * c->weight / total, 1);
-    }
-    return total > 0;
-}
-
-/* Follows the spillover plan of the client's region. Returns false if none applies, or its regions have no
- * candidates. */
-static bool share_by_region(struct virtual_search *s, const struct pub_name *name)
-{
-    if (s->client_region == 0 || name->region != REGION_MIXED)
-        return false;
-    struct spillover_region regions[SPILLOVER_REGIONS_MAX];
-    uint8_t shares[SPILLOVER_REGIONS_MAX * SPILLOVER_REGIONS_MAX];
-    pub_regions_weigh(s->p, name, regions);
-    pub_regions_share(s->p, name, regions, shares);
-    const uint8_t *slots = &shares[(s->client_region - 1) * s->p->regions->n];
-    bool has_any = false;
-    for (uint8_t k = 0; k < s->p->regions->n; k++)
-        if (slots[k] > 0)
-            has_any |= share_out(s, k + 1, slots[k]);
-    return has_any;
-}
+/* ── halves ── */
 
 /* Appends the candidates that have a share, or half of them. The shares lie end to end on a line, which is cut in the
  * middle, so that a canary keeps its share. If all are equal, the cut moves to the gap between two targets, so that a
  * client which tries both addresses never meets the same instance twice. The shares are doubled to halve exactly. */
-static void take_part(const struct virtual_search *s, enum virtual_part part, struct virtual_targets *out)
+static void take_part(const struct targets *s, enum virtual_part part, struct virtual_targets *out)
 {
     uint64_t middle = 0, largest = 0, n = 0;
-    for (const struct virtual_candidate *c = s->items; c < s->items + s->n; c++) {
+    for (const struct name_target *c = s->items; c < s->items + s->n; c++) {
         middle += c->share;
         largest = MAX(largest, c->share);
         n += c->share > 0;
@@ -274,12 +192,12 @@ static void take_part(const struct virtual_search *s, enum virtual_part part, st
     uint64_t to = part == VIRTUAL_FIRST_HALF ? middle : UINT64_MAX;
 
     uint64_t position = 0;
-    for (const struct virtual_candidate *c = s->items; c < s->items + s->n; c++) {
+    for (const struct name_target *c = s->items; c < s->items + s->n; c++) {
         uint64_t start = MAX(position, from);
         position += 2 * c->share;
         uint64_t end = MIN(position, to);
         if (start < end)
-            out->items[out->n++] = (struct virtual_target){c->at, end - start, c->is_up};
+            out->items[out->n++] = (struct virtual_target){c->at, end - start, instance_grade(c->instance) == GRADE_UP};
     }
 }
 
@@ -296,8 +214,7 @@ void publish_virtual_targets(struct publisher *p, const struct config_virtual *v
     if (service == NULL || (!is_published && !is_withheld))
         return;
 
-    struct virtual_search s = {
-        .p = p, .is_v6 = v->at.is_v6, .client_region = pub_region_of_client(p->regions, client, client_len)};
+    struct virtual_search s = {.targets = targets_for(p, client, client_len), .is_v6 = v->at.is_v6};
     if (is_withheld)
         collect_withheld(&s, service, v->tag, out);
     else
@@ -305,11 +222,10 @@ void publish_virtual_targets(struct publisher *p, const struct config_virtual *v
     if (v->tag[0] != '\0')
         collect_demoted(&s, service, v->tag, out);
 
-    if (s.n > 0) {
-        if (is_withheld || !share_by_region(&s, name))
-            share_out(&s, 0, SPILLOVER_SLOTS);
-        out->items = xcalloc(s.n, sizeof(*out->items));
-        take_part(&s, v->part, out);
+    if (s.targets.n > 0) {
+        targets_share(&s.targets, is_withheld ? NULL : name);
+        out->items = xcalloc(s.targets.n, sizeof(*out->items));
+        take_part(&s.targets, v->part, out);
     }
-    free(s.items);
+    free(s.targets.items);
 }

@@ -25,6 +25,7 @@ struct protocol_module_deps {
     struct flusher *flusher;
     const struct command_shared *shared_settings;
     const struct command_cluster *cluster; /* NULL on a standalone server */
+    const char *local_client_address;      /* see struct command_server */
     const char *node_ip;                   /* the address that other nodes connect to; NULL on a standalone server */
 };
 

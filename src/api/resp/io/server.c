@@ -263,6 +263,7 @@ struct protocol_server *protocol_server_new(const struct protocol_module_deps *d
         .changelog = parts->changelog,
         .time = deps->time,
         .version = PACKAGE_VERSION,
+        .local_client_address = deps->local_client_address,
         .collect = deps->daemon.collect,
         .each_client = deps->daemon.each_client,
         .daemon = deps->daemon.arg,

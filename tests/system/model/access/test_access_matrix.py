@@ -26,7 +26,7 @@ COMMANDS = [
            "WATCH", "WATCH * EVENTS", "WATCH * AUDIT", "SUBSCRIBE *", "PSUBSCRIBE p*", "UNSUBSCRIBE",
            "PUNSUBSCRIBE", "EVENTS", "AUDIT", "SILENCE", "EXPLAIN", "OVERRIDE", "HOST 10.9.9.9",
            "AGENT d6a9494c568d", "ALERTS", "ALERTS LIST pay*"]),
-    (READ, ["PICK payroll", "VIRTUAL payroll",
+    (READ, ["PICK payroll", "RESOLVE payroll", "RESOLVE all.payroll.service.local", "VIRTUAL payroll",
             "LIST payroll", "LIST PayRoll CONSISTENT", "REGIONS payroll", "WATCH payroll",
             "WATCH payroll FROM 1", "WATCH payroll EVENTS", "WATCH payroll AUDIT", "SUBSCRIBE * payroll",
             "EVENTS payroll", "AUDIT payroll COUNT 1", "QUERIES payroll TOP", "OVERRIDE payroll"]),
