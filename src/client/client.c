@@ -131,6 +131,7 @@ struct attempt {
     struct host_port to;   /* The host is "" for a Unix socket. */
     struct addrinfo *addresses, *address, *next_address;
     struct tls_conn *tls;
+    const char *tls_name;
     bool checks_listener;
 };
 
@@ -227,7 +228,7 @@ static int attempt_continue(struct attempt *a, struct tls *tls, struct err *e)
     (void)sockopt_set(a->socket->fd, IPPROTO_TCP, TCP_NODELAY, 1);
     if (tls == NULL || a->to.host[0] == '\0')
         return 0;
-    if (tls_open(tls, a->socket->fd, a->to.host, &a->tls) != 0)
+    if (tls_open(tls, a->socket->fd, a->tls_name != NULL ? a->tls_name : a->to.host, &a->tls) != 0)
         return err_set_code(e, ERR_NOMEM);
     return attempt_handshake(a, e);
 }
@@ -483,6 +484,7 @@ static int open_any(struct client *c, struct tls *tls, struct err *e)
     for (size_t i = 0; i < r.n; i++) {
         r.sockets[i].fd = -1;
         r.attempts[i].socket = &r.sockets[i];
+        r.attempts[i].tls_name = c->options->tls_name;
         r.attempts[i].checks_listener = c->options->checks_listener;
     }
 

@@ -32,6 +32,7 @@ struct client_options {
     char *piped_token;    /* CLIENT_TOKEN_MAX bytes, which keep the token if that file is a pipe; borrowed, or NULL */
     bool has_local_token; /* That file is the default one of client/settings.h, which an open server does not need. */
     const char *tls_ca;   /* borrowed; implies has_tls; read again for each connection */
+    const char *tls_name; /* the name that a certificate must have, or NULL for the server's; borrowed */
     bool has_tls;         /* does not apply to Unix sockets */
     uint32_t timeout_ms;  /* timeout for connecting to a server, and for each reply */
     int interrupt_fd;     /* once readable, limits waits to CLIENT_INTERRUPT_MS; -1 if unused */

@@ -1,6 +1,8 @@
-/* Checks for `rollcall doctor` whether the cluster's TLS certificates are missing, have expired or expire too early. */
+/* Checks for `rollcall doctor` whether the cluster's TLS certificates are missing, have expired, expire too early or
+ * lack a name. */
 #include "cli/doctor/doctor.h"
 
+#include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,18 +19,26 @@ static char *find_expiry(const char *info, const char *name, char out[INFO_ITEM_
     return out;
 }
 
-/* `node` is an item of INFO cluster. */
-static bool expires_before_ca(const struct doctor *d, const char *node)
+/* Fetches INFO from a node, which is an item of INFO cluster. Its certificate must have `tls_name`, if any. */
+static bool ask_node(const struct doctor *d, const char *node, const char *tls_name, struct buf *info)
 {
-    char address[INFO_ITEM_TEXT_MAX], own[INFO_ITEM_TEXT_MAX], ca[INFO_ITEM_TEXT_MAX];
+    char address[INFO_ITEM_TEXT_MAX];
     struct client_options options = d->cli->client;
-    struct buf info = {0};
     struct client c;
     struct err e;
     options.server = info_item_text(node, "address", address);
+    options.tls_name = tls_name;
     client_init(&c, &options);
-    bool has_info = info_item_number(node, "live") && doctor_fetch_info(&c, &info, &e) == 0;
+    bool has_info = info_item_number(node, "live") && doctor_fetch_info(&c, info, &e) == 0;
     client_close(&c);
+    return has_info;
+}
+
+static bool expires_before_ca(struct doctor *d, const char *node)
+{
+    char own[INFO_ITEM_TEXT_MAX], ca[INFO_ITEM_TEXT_MAX];
+    struct buf info = {0};
+    bool has_info = ask_node(d, node, NULL, &info);
 
     find_expiry(buf_cstr(&info), "etcd client certificate", own);
     find_expiry(buf_cstr(&info), "etcd CA certificate", ca);
@@ -36,14 +46,32 @@ static bool expires_before_ca(const struct doctor *d, const char *node)
     return has_info && own[0] != '\0' && strcmp(own, ca) < 0;
 }
 
-/* Warns of certificates that end before the CA, because a renewal makes them last as long. */
-static void check_lifetimes(struct doctor *d, const char *own_name)
+/* Returns true if the node accepts a connection by its address, but not by the name ns.DOMAIN. Like `rollcall cluster`,
+ * it skips a domain that no certificate can have, such as that of a classless reverse zone. */
+static bool lacks_ns_name(struct doctor *d, const char *node)
+{
+    char domain[DOCTOR_NAME_MAX], name[sizeof("ns.") + DOCTOR_NAME_MAX];
+    struct buf info = {0};
+    bool is_missing = false;
+    for (unsigned i = 0; !is_missing && server_info_row(buf_cstr(&d->info), "domain_", i, domain, sizeof(domain));
+         i++) {
+        snprintf(name, sizeof(name), "ns.%s", domain);
+        is_missing = fnmatch("*[!A-Za-z0-9_.-]*", domain, 0) != 0 && !ask_node(d, node, name, &info);
+    }
+    is_missing = is_missing && ask_node(d, node, NULL, &info);
+    buf_fini(&info);
+    return is_missing;
+}
+
+/* Warns of the nodes that have a fault which a renewal cures, and gives the command for each. */
+static void advise_renewals(struct doctor *d, const char *own_name, bool (*has_fault)(struct doctor *, const char *),
+                            const char *problem)
 {
     char node[DOCTOR_LISTEN_MAX], name[INFO_ITEM_TEXT_MAX];
     bool has_ca_key = doctor_can_access(d, CLUSTER_DIR "/ca-key.pem", F_OK);
 
     for (unsigned i = 0; server_info_row(buf_cstr(&d->info), "node", i, node, sizeof(node)); i++) {
-        if (!expires_before_ca(d, node))
+        if (!has_fault(d, node))
             continue;
         info_item_text(node, "name", name);
         if (has_ca_key && strcmp(name, own_name) == 0)
@@ -52,9 +80,7 @@ static void check_lifetimes(struct doctor *d, const char *own_name)
             buf_printf(&d->advice, "sudo rollcall cluster renew %s | ssh %s sudo rollcall cluster join\n", name, name);
     }
     if (d->advice.len > 0)
-        doctor_report(d, DOCTOR_WARNING,
-                      "some certificates expire before the cluster's CA, and no host can register then; to make them "
-                      "last as long, run this %s",
+        doctor_report(d, DOCTOR_WARNING, "%s, run this %s", problem,
                       has_ca_key ? "here" : "on the server that has the CA key");
 }
 
@@ -72,7 +98,8 @@ static void check_file(struct doctor *d, const char *path)
 void doctor_certificates(struct doctor *d)
 {
     struct cluster_identity self;
-    bool runs_node = doctor_read_identity(d, &self) && strcmp(self.role, "host") != 0;
+    bool has_joined = doctor_read_identity(d, &self);
+    bool runs_node = has_joined && strcmp(self.role, "host") != 0;
     bool is_server = runs_node && strcmp(self.role, "server") == 0;
     bool can_read_files = d->root[0] == '\0' && geteuid() == 0;
 
@@ -87,5 +114,10 @@ void doctor_certificates(struct doctor *d)
 
     doctor_repeat_alerts(d, "certificate");
     if (is_server)
-        check_lifetimes(d, self.name);
+        advise_renewals(d, self.name, expires_before_ca,
+                        "some certificates expire before the cluster's CA, and no host can register then; to make them "
+                        "last as long");
+    if (has_joined)
+        advise_renewals(d, self.name, lacks_ns_name,
+                        "some certificates lack the name ns.DOMAIN, so programs cannot connect by it; to add it");
 }

@@ -63,20 +63,41 @@ check_own_certificate() {
         "sudo rollcall cluster renew"
 }
 
-# issue SIGNER COMMON_NAME NAME ADDRESS: prints a new key and its certificate.
+# Prints the names ns.DOMAIN that a certificate has.
+list_ns_names_of() { # FILE
+    openssl x509 -in "$1" -noout -ext subjectAltName 2>/dev/null | grep -oE 'DNS:ns\.[^, ]+' | cut -d : -f 2 | sort -u || :
+}
+
+# Prints the names by which programs reach any node. Those of this host's certificate stay, because its node may be down,
+# or may not have read the shared settings yet.
+list_ns_names() {
+    {
+        list_ns_names_of "$state/node.pem"
+        ask_own_node status --json 2>/dev/null | json_strings 'domain_[0-9]*' | grep -xE '[A-Za-z0-9_.-]+' |
+            sed 's/.*/ns.\L&/' || :
+    } | sort -u
+}
+
+has_ns_names() { ! grep . | grep -qvxFf <(list_ns_names_of "$1"); } # FILE; reads the names
+
+# issue SIGNER COMMON_NAME NAME ADDRESS [FURTHER_NAME...]: prints a new key and its certificate.
 issue() {
-    local expiry="$certificate_days days"
+    local expiry="$certificate_days days" names
+    names=$(printf ',DNS:%s' "$3" localhost "${@:5}")
     [ -n "$certificate_days" ] || expiry=@$(expiry_of "$1")
     certify "$2" "$expiry" "basicConstraints = critical,CA:FALSE
 keyUsage = critical,digitalSignature
 extendedKeyUsage = serverAuth,clientAuth
-subjectAltName = IP:$4,IP:127.0.0.1,DNS:$3,DNS:localhost" -cert "$1" -keyfile "$1"
+subjectAltName = IP:$4,IP:127.0.0.1$names" -cert "$1" -keyfile "$1"
 }
 
 # issue_certificates ROLE NAME ADDRESS: adds those of the role to $bundle. Only a member's certificate opens etcd's peer
 # port.
 issue_certificates() {
-    [ "$1" = host ] || issue "$ca_key" "node $2" "$2" "$3" >"$bundle/node.pem"
+    local ns_names
+    [ "$1" != host ] || return 0
+    mapfile -t ns_names < <(list_ns_names)
+    issue "$ca_key" "node $2" "$2" "$3" "${ns_names[@]}" >"$bundle/node.pem"
     [ "$1" != server ] || issue "$ca_key" $member_common_name "$2" "$3" >"$bundle/member.pem"
 }
 

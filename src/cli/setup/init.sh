@@ -139,6 +139,13 @@ switch_to_node() {
     start_node
 }
 
+# Only the running node knows the domains, which may come from the shared settings or from a backup.
+certify_ns_names() {
+    issue_certificates node "$name" "$address"
+    install_credentials
+    apply_node
+}
+
 has_certificates() { [ -e "$state/ca.pem" ] && [ -e "$state/member.pem" ] && [ -e "$state/node.pem" ]; }
 
 certificates_have_address() {
@@ -269,6 +276,9 @@ command_init() {
         step "create this host's tokens, and copy the registrations and settings to etcd" copy_to_etcd
     fi
     ensure "run rollcalld as a node, with $node_config" switch_to_node
+    if [ -e "$ca_key" ] && ! list_ns_names | has_ns_names "$state/node.pem"; then
+        step "add the name ns.DOMAIN to this host's certificate" certify_ns_names
+    fi
     finish_joining
     [ -n "$is_dry_run" ] || warn_of_loopback_instances
     [ -z "$has_moved" ] || conclude "Next, run on every other host: sudo rollcall cluster refresh $address"

@@ -129,6 +129,7 @@ is_as_good_as_invited() { # FILE
     local present=$state/$1 offered=$bundle/$1
     openssl verify -CAfile "$bundle/ca.pem" -verify_ip "$address" "$present" &>/dev/null &&
         [ "$(openssl x509 -in "$present" -noout -issuer)" = "$(openssl x509 -in "$offered" -noout -issuer)" ] &&
+        list_ns_names_of "$offered" | has_ns_names "$present" &&
         [ $((2 * ($(expiry_of "$present") - EPOCHSECONDS))) -ge $(($(expiry_of "$offered") - EPOCHSECONDS)) ]
 }
 

@@ -331,6 +331,47 @@ def finding(host, check):
     return next((f for f in json.loads(host.attempt("rollcall doctor --json").stdout) if f["check"] == check), None)
 
 
+def accepts_name(client, server, name):
+    """Returns whether both TLS ports of the server work under that name."""
+    ca, token = f"{client.state}/ca.pem", f"{client.state}/host.token"
+    client.path("/etc/hosts").write_text(f"{server.address} {name}\n")
+    statuses = {client.attempt(command).returncode == 0 for command in (
+        f"rollcall -s {name} status server",
+        f'curl -f --cacert {ca} -H "X-Consul-Token: $(cat {token})" https://{name}:8501/v1/catalog/services')}
+    assert len(statuses) == 1
+    return statuses.pop()
+
+
+def test_certificates_have_the_name_ns_of_each_domain(boot):
+    a, b, app = boot("a", "b", "app")
+    a.path(f"{a.etc}/rollcalld.conf").write_text("[dns]\ndomain = Site.Example, 0/25.2.0.192.in-addr.arpa\n")
+    create_servers(a, b)
+    app.join(a, "invite --host app --write web")
+    assert accepts_name(app, a, "ns.site.example") and accepts_name(app, b, "ns.site.example")
+    assert not accepts_name(app, a, "ns.service.local")
+    assert finding(a, "certificate") is None
+    assert "Nothing" in a.run("rollcall cluster init").stderr
+    old_invitation = a.run(f"rollcall cluster invite --server b={b.address}").stdout
+
+    a.run("""sed -i /^domain/d $CONFIG; systemctl reload rollcalld
+        rollcall config show | sed '/^domain/ s/$/, new.example/' >/run/shared.conf
+        rollcall config apply /run/shared.conf""")
+    renew_b = "sudo rollcall cluster renew b | ssh b sudo rollcall cluster join"
+    found = wait_until(lambda: finding(a, "certificate"))
+    assert "ns.DOMAIN" in found["message"]
+    assert sorted(found["advice"].splitlines()) == ["sudo rollcall cluster renew", renew_b]
+    a.run("rollcall cluster renew")
+    assert finding(app, "certificate")["advice"].splitlines() == [renew_b]
+
+    # A repeated join takes a certificate with more names, but does not give one up for an older invitation.
+    b.join(a, f"invite --server b={b.address}")
+    b.attempt("rollcall cluster join", old_invitation)
+    assert finding(app, "certificate") is None
+    b.join(a, "renew b")
+    for server in a, b:
+        assert accepts_name(app, server, "ns.new.example") and accepts_name(app, server, "ns.site.example")
+
+
 @pytest.mark.costly
 def test_certificates_last_as_long_as_the_ca(boot):
     a, b = boot("a", "b")
