@@ -12,12 +12,12 @@ packages_core="libcmocka-dev python3 python3-pytest python3-pytest-xdist python3
     python3-aiosmtpd python3-consul python3-jsonschema python3-yaml openapi-specification curl bind9-dnsutils
     knot-dnsutils ldnsutils redis-tools netcat-openbsd ca-certificates openssl mandoc procps iproute2 fstrm-bin"
 # The other tests. Node.js from other repositories includes npm and conflicts with Debian's npm package.
-packages_test="python3-etcd3 python3-gunicorn valgrind systemd dbus chromium chromium-driver openssh-client postgresql-client
+packages_test="python3-etcd3 python3-gunicorn python3-protobuf valgrind systemd dbus chromium chromium-driver openssh-client postgresql-client
     default-jdk-headless mold musl-tools git jq $(command -v npm >/dev/null || echo nodejs npm)"
 # tests/tree/lint, on Debian 12 only
-packages_lint="clang clang-format-14 flake8 shellcheck"
-# Dependencies of the test program that uses the etcd Go client. It takes about 70 seconds to compile.
-packages_go="golang-go golang-etcd-server-dev"
+packages_lint="clang clang-format-14 flake8 mypy shellcheck"
+# The examples in Go, and the test program that uses the etcd Go client, which takes about 70 seconds to compile.
+packages_go="golang-go golang-etcd-server-dev golang-github-gomodule-redigo-dev golang-google-grpc-dev"
 # The fuzzers and distcheck, in make check-release
 packages_release="clang libclang-rt-dev xz-utils"
 # contrib/package. Unit tests need /etc/hosts from netbase and the CA bundle, which a minimal system lacks.
