@@ -264,6 +264,31 @@ def test_a_dual_stack_pod_is_served_only_in_the_families_that_accept(site, names
         assert "critical" not in site.host.run("rollcall ls web")
 
 
+def test_the_ipv6_address_of_a_working_pod_leaves_and_returns(site, namespace):
+    shop, port = namespace(), 7001
+
+    def serves(*addresses):
+        found = site.addresses("web")
+        assert {A, B, B6} <= found
+        return found == {A, B, B6, *addresses}
+
+    with contextlib.ExitStack() as stack:
+        with site.lan[1]:
+            site.lan[1].run("sysctl", "-w", "net.ipv6.ip_nonlocal_bind=1")
+            for address in A, B, B6:
+                stack.enter_context(accepting(port, address))
+            ipv6_listener = stack.enter_context(contextlib.ExitStack())
+            ipv6_listener.enter_context(accepting(port, A6))
+        shop.apply(*dual_stack_slices(port, (A, A6), (B, B6)))
+        shop.start("web app\n")
+        site.wait_addresses("web", A, A6, B, B6)
+        ipv6_listener.close()
+        wait_until(serves)
+        with site.lan[1]:
+            stack.enter_context(accepting(port, A6))
+        wait_until(lambda: serves(A6))
+
+
 def test_dual_stack_pods_stay_in_dns_and_keep_their_drains_when_they_become_one_instance(site, namespace):
     """Without a targetRef, the file is the one that earlier releases wrote."""
     shop = namespace()
