@@ -173,7 +173,8 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
 static void on_prepare(struct ev_loop *loop, ev_prepare *prepare, int events)
 {
     struct grpc *g = prepare->data;
-    if (!g->is_blocked && (g->out.len > 0 || nghttp2_session_want_write(g->h2) != 0))
+    bool is_dismissed = nghttp2_session_want_read(g->h2) == 0; /* A server that stops gracefully awaits the close. */
+    if (!g->is_blocked && (g->out.len > 0 || nghttp2_session_want_write(g->h2) != 0 || is_dismissed))
         flush(g);
     if (list_is_empty(&g->calls))
         ev_prepare_stop(loop, prepare);

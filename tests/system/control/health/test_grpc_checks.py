@@ -40,6 +40,15 @@ def test_instance_fails_and_recovers(server):
     assert check(s, "web", "a") == ("critical", "connection refused")
 
 
+def test_an_idle_connection_does_not_hold_up_a_graceful_stop(server):
+    s = server()
+    with HealthTarget() as t:
+        s.call("REGISTER", "web", "127.0.0.1", t.port, "ID", "a", "CHECK", "grpc://")
+        wait_until(lambda: state(s, "web", "a") == "passing")
+        s.call("DEREGISTER", "web", "a")
+        assert t.server.stop(grace=60).wait(20)  # The server closes an idle connection after 30 s anyway.
+
+
 def test_missing_health_service_is_critical(server):
     s = server()
     with HealthTarget(has_health=False) as t:
