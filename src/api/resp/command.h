@@ -108,9 +108,10 @@ struct command_client {
     uint8_t address_len; /* 4 for IPv4, 16 for IPv6, or 0 for a Unix socket */
     uint8_t address[16];
     uint32_t auth_failures;
-    uint64_t heartbeat_key;  /* from registry_client_key, or 0 before the first HEARTBEAT */
-    struct watch *watch;     /* owned; NULL unless WATCH or SUBSCRIBE is active */
-    struct listing *listing; /* owned; an unfinished LIST reply that must precede other output, or NULL */
+    uint64_t heartbeat_key;    /* from registry_client_key, or 0 before the first HEARTBEAT */
+    uint64_t first_resolve_ms; /* monotonic time of its first RESOLVE, or 0 */
+    struct watch *watch;       /* owned; NULL unless WATCH or SUBSCRIBE is active */
+    struct listing *listing;   /* owned; an unfinished LIST reply that must precede other output, or NULL */
     char name[CLIENT_NAME_MAX];
 };
 

@@ -81,6 +81,8 @@ enum command_outcome command_pick(struct command_call *call)
 
 /* ── RESOLVE ── */
 
+#define RECONNECT_MIN_MS 5000 /* Limits the TLS handshakes that should_try_another_node causes. */
+
 /* Looks up a name in a local domain, or else in the first one. On failure, writes an error reply and returns false. */
 static bool look_up_service_name(struct command_call *call, const char *text, struct publish_lookup *match)
 {
@@ -105,6 +107,17 @@ static bool look_up_service_name(struct command_call *call, const char *text, st
         return false;
     }
     return command_authorize(call, RIGHT_READ, match->service_label);
+}
+
+/* An isolated node cannot tell whether it is cut off or the only survivor. An error would leave a survivor's callers
+ * without any list, so it replies and then closes the connection. The next one may reach a node that knows more. */
+static bool should_try_another_node(struct command_call *call)
+{
+    const struct node_list *nodes = command_nodes_of(call);
+    uint64_t now_ms = call->server->time->mono_ms;
+    if (call->client->first_resolve_ms == 0)
+        call->client->first_resolve_ms = now_ms;
+    return nodes != NULL && nodes->is_isolated && now_ms - call->client->first_resolve_ms >= RECONNECT_MIN_MS;
 }
 
 /* RESOLVE <name>: replies with the address, port, ID and weight of each instance that the name has in DNS for this
@@ -132,7 +145,7 @@ enum command_outcome command_resolve(struct command_call *call)
         resp_int(&call->reply, t->share);
     }
     free(targets.items);
-    return COMMAND_REPLIED;
+    return should_try_another_node(call) ? COMMAND_CLOSE : COMMAND_REPLIED;
 }
 
 /* ── LIST ── */

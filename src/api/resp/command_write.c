@@ -16,6 +16,8 @@
 
 /* ── REGISTER ── */
 
+#define PORT_OR_ADDRESS "a port, or an address that a port follows"
+
 /* The parsed arguments of REGISTER. The strings point into argv. The lists have room for any request. */
 struct register_args {
     struct spec_input in;
@@ -151,6 +153,13 @@ static bool is_port(const char *text)
     return n_digits > 0 && (text[n_digits] == '\0' || text[n_digits] == '/');
 }
 
+/* Counts only upper case, because a host may well be named "node" or "client". */
+static bool is_keyword(const struct resp_arg *a)
+{
+    enum attribute_id id = find_option(a);
+    return id != N_REGISTER_OPTIONS && strcmp(a->text, attribute_table[id].keyword) == 0;
+}
+
 /* Returns the address of an instance that is registered without one. Consul's API has the same rule. */
 static const char *default_address(const struct command_call *call)
 {
@@ -169,12 +178,15 @@ enum command_outcome command_register(struct command_call *call)
 
     bool has_address = !is_port(call->argv[2].text);
     size_t port_at = has_address ? 3 : 2;
-    if (port_at == call->argc)
-        return command_bad_arg(call, 2, "a port, or an address that a port follows");
+    if (has_address && (call->argc == port_at || find_option(&call->argv[port_at]) != N_REGISTER_OPTIONS))
+        return command_bad_arg(call, 2, PORT_OR_ADDRESS);
     args.in = (struct spec_input){.address = has_address ? call->argv[2].text : default_address(call),
                                   .port = call->argv[port_at].text};
     if (!register_parse(call, port_at + 1, &args))
         return COMMAND_REPLIED;
+    bool is_restored = args.in.node != NULL;        /* Only a restore states the node, even an empty one. */
+    if (is_keyword(&call->argv[2]) && !is_restored) /* "REGISTER web TTL 30" lacks the port, and names no host. */
+        return command_bad_arg(call, 2, PORT_OR_ADDRESS);
     if (!parse_lease(call, &args))
         return COMMAND_REPLIED;
     args.in.keeper = keeper_of(call, &args.in, keeper);
@@ -189,7 +201,6 @@ enum command_outcome command_register(struct command_call *call)
     if ((names_origin || names_external_node(&args.in)) && !command_authorize(call, RIGHT_WRITE, NULL))
         return COMMAND_REPLIED;
 
-    bool is_restored = args.in.node != NULL; /* Only a restore states the node, even an empty one. */
     if (publish_spec_new(call->server->publisher, call->argv[1].text, &args.in, &spec, &e) != 0)
         return command_fail_err(call, &e);
     call->event = (struct event){.type = EVENT_REGISTER, .service = call->argv[1].text, .id = spec->id};

@@ -34,7 +34,7 @@ static bool ask_node(const struct doctor *d, const char *node, const char *tls_n
     return has_info;
 }
 
-static bool expires_before_ca(struct doctor *d, const char *node)
+static bool expires_before_ca(const struct doctor *d, const char *node)
 {
     char own[INFO_ITEM_TEXT_MAX], ca[INFO_ITEM_TEXT_MAX];
     struct buf info = {0};
@@ -46,32 +46,25 @@ static bool expires_before_ca(struct doctor *d, const char *node)
     return has_info && own[0] != '\0' && strcmp(own, ca) < 0;
 }
 
-/* Returns true if the node accepts a connection by its address, but not by the name ns.DOMAIN. Like `rollcall cluster`,
- * it skips a domain that no certificate can have, such as that of a classless reverse zone. */
-static bool lacks_ns_name(struct doctor *d, const char *node)
+/* Returns true if the node accepts a connection by its address, but not by that name. */
+static bool lacks_name(const struct doctor *d, const char *node, const char *tls_name)
 {
-    char domain[DOCTOR_NAME_MAX], name[sizeof("ns.") + DOCTOR_NAME_MAX];
     struct buf info = {0};
-    bool is_missing = false;
-    for (unsigned i = 0; !is_missing && server_info_row(buf_cstr(&d->info), "domain_", i, domain, sizeof(domain));
-         i++) {
-        snprintf(name, sizeof(name), "ns.%s", domain);
-        is_missing = fnmatch("*[!A-Za-z0-9_.-]*", domain, 0) != 0 && !ask_node(d, node, name, &info);
-    }
-    is_missing = is_missing && ask_node(d, node, NULL, &info);
+    bool is_missing = !ask_node(d, node, tls_name, &info) && ask_node(d, node, NULL, &info);
     buf_fini(&info);
     return is_missing;
 }
 
-/* Warns of the nodes that have a fault which a renewal cures, and gives the command for each. */
-static void advise_renewals(struct doctor *d, const char *own_name, bool (*has_fault)(struct doctor *, const char *),
-                            const char *problem)
+/* Gives the command that renews each node whose certificate lacks `tls_name` or, if that is NULL, ends before the CA.
+ * Returns where to run them, or NULL if there is no such node. */
+static const char *advise_renewals(struct doctor *d, const char *own_name, const char *tls_name)
 {
     char node[DOCTOR_LISTEN_MAX], name[INFO_ITEM_TEXT_MAX];
     bool has_ca_key = doctor_can_access(d, CLUSTER_DIR "/ca-key.pem", F_OK);
 
     for (unsigned i = 0; server_info_row(buf_cstr(&d->info), "node", i, node, sizeof(node)); i++) {
-        if (!has_fault(d, node))
+        bool is_due = tls_name != NULL ? lacks_name(d, node, tls_name) : expires_before_ca(d, node);
+        if (!is_due)
             continue;
         info_item_text(node, "name", name);
         if (has_ca_key && strcmp(name, own_name) == 0)
@@ -79,9 +72,37 @@ static void advise_renewals(struct doctor *d, const char *own_name, bool (*has_f
         else
             buf_printf(&d->advice, "sudo rollcall cluster renew %s | ssh %s sudo rollcall cluster join\n", name, name);
     }
-    if (d->advice.len > 0)
-        doctor_report(d, DOCTOR_WARNING, "%s, run this %s", problem,
-                      has_ca_key ? "here" : "on the server that has the CA key");
+    if (d->advice.len == 0)
+        return NULL;
+    return has_ca_key ? "here" : "on the server that has the CA key";
+}
+
+/* Warns of certificates that end before the CA, because a renewal makes them last as long. */
+static void check_lifetimes(struct doctor *d, const char *own_name)
+{
+    const char *where = advise_renewals(d, own_name, NULL);
+    if (where != NULL)
+        doctor_report(d, DOCTOR_WARNING,
+                      "some certificates expire before the cluster's CA, and no host can register then; to make them "
+                      "last as long, run this %s",
+                      where);
+}
+
+/* Like `rollcall cluster`, it skips a domain that no certificate can have, such as that of a classless reverse zone. */
+static void check_ns_names(struct doctor *d, const char *own_name)
+{
+    char domain[DOCTOR_NAME_MAX], name[sizeof("ns.") + DOCTOR_NAME_MAX];
+    for (unsigned i = 0; server_info_row(buf_cstr(&d->info), "domain_", i, domain, sizeof(domain)); i++) {
+        if (fnmatch("*[!A-Za-z0-9_.-]*", domain, 0) == 0)
+            continue;
+        snprintf(name, sizeof(name), "ns.%s", domain);
+        const char *where = advise_renewals(d, own_name, name);
+        if (where != NULL)
+            doctor_report(
+                d, DOCTOR_WARNING,
+                "some certificates lack the name %s, so programs cannot connect by it; to add it, run this %s", name,
+                where);
+    }
 }
 
 /* A running program keeps the certificate that it has loaded. */
@@ -114,10 +135,7 @@ void doctor_certificates(struct doctor *d)
 
     doctor_repeat_alerts(d, "certificate");
     if (is_server)
-        advise_renewals(d, self.name, expires_before_ca,
-                        "some certificates expire before the cluster's CA, and no host can register then; to make them "
-                        "last as long");
+        check_lifetimes(d, self.name);
     if (has_joined)
-        advise_renewals(d, self.name, lacks_ns_name,
-                        "some certificates lack the name ns.DOMAIN, so programs cannot connect by it; to add it");
+        check_ns_names(d, self.name);
 }

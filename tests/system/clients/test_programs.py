@@ -202,8 +202,10 @@ class Observer(threading.Thread):
                     self.wrong.append(records)
 
 
-def test_the_examples_outlast_dead_servers(boot, examples):
-    *servers, app1, app2 = a, b, c, _, _ = boot("a", "b", "c", "app1", "app2")
+@pytest.fixture
+def site(boot, examples):
+    """Three servers, and an instance and a caller in each language, which are all connected to the first server."""
+    *servers, app1, app2 = a, *_ = boot("a", "b", "c", "app1", "app2")
     create_servers(*servers)
     for host in app1, app2:
         prepare_host(host, servers)
@@ -216,7 +218,22 @@ def test_the_examples_outlast_dead_servers(boot, examples):
     assert [program.servers() for program in instances + callers] == 4 * [{a.address}]
     for host in app1, app2:
         host.run("cp /run/hosts /etc/hosts")
+    return servers, instances, callers
 
+
+@pytest.mark.costly
+def test_callers_leave_a_server_that_is_cut_off(site):
+    (a, b, c), instances, callers = site
+    for other in b, c:
+        a.run(f"ip route add blackhole {other.address}")
+    newcomer = Program(instances[0].host, "user_service", 50053)
+    wait_for_lists(callers, [each.target for each in (*instances, newcomer)])
+    assert [failures_since_first_response(caller) for caller in callers] == [[], []]
+
+
+def test_the_examples_outlast_dead_servers(site):
+    servers, instances, callers = site
+    (a, b, c), (app1, app2) = servers, [each.host for each in instances]
     observer = Observer(app1, [b, c], [each.port for each in instances])
     kill(a)
     killed_at = time.monotonic()

@@ -358,7 +358,7 @@ def test_certificates_have_the_name_ns_of_each_domain(boot):
         rollcall config apply /run/shared.conf""")
     renew_b = "sudo rollcall cluster renew b | ssh b sudo rollcall cluster join"
     found = wait_until(lambda: finding(a, "certificate"))
-    assert "ns.DOMAIN" in found["message"]
+    assert "ns.new.example" in found["message"]
     assert sorted(found["advice"].splitlines()) == ["sudo rollcall cluster renew", renew_b]
     a.run("rollcall cluster renew")
     assert finding(app, "certificate")["advice"].splitlines() == [renew_b]

@@ -1,5 +1,6 @@
 """RESOLVE returns the instances that a name has in DNS, and REGISTER needs no address."""
 
+import contextlib
 import random
 import socket
 
@@ -8,7 +9,7 @@ import pytest
 import redis
 
 import hosts
-from waiting import wait_until
+from waiting import stays, wait_until
 
 REGIONS = """
 [region eu]
@@ -106,6 +107,24 @@ def test_a_name_without_instances_of_this_cluster_is_an_error_and_not_an_empty_l
         s.call("RESOLVE", name)
 
 
+@pytest.mark.extended
+def test_a_node_without_etcd_and_peers_replies_and_then_closes_the_connection(cluster):
+    c = cluster(nodes=1)
+    c[0].call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")
+    client = c[0].redis()
+
+    def connection_id():
+        with contextlib.suppress(redis.ConnectionError):
+            assert client.execute_command("RESOLVE", "web") == [["10.0.0.1", 80, "a", 1]]
+            return client.client_id()
+
+    first = connection_id()
+    stays(lambda: connection_id() == first, 6)
+    c.etcd.stop()
+    second = wait_until(lambda: (found := connection_id()) != first and found)
+    assert connection_id() == second  # A new connection is kept for a while.
+
+
 # ── REGISTER without an address ──
 
 def test_a_local_client_of_a_development_server_gets_loopback(server):
@@ -118,6 +137,9 @@ def test_a_local_client_of_a_development_server_gets_loopback(server):
 @pytest.mark.parametrize("arguments, error", [
     (["10.0.0.5"], "must be a port, or an address that a port follows"),
     (["http"], "must be a port"),
+    (["TTL", 30], '"TTL".* must be a port'),
+    (["808o", "CHECK", "tcp://"], '"808o".* must be a port'),
+    (["10.0.0.5", "ttl", 30], '"10.0.0.5".* an address that a port follows'),
     ([70000], "70000"),
     ([8080, 9090], 'unknown REGISTER option "9090"'),
     ([8080, "10.0.0.5"], 'unknown REGISTER option "10.0.0.5"'),
