@@ -178,7 +178,7 @@ static void on_setting(void *arg, const struct registry_setting *setting)
     if (setting->kind == SETTING_CONFIG)
         s->shared.may_differ = true; /* A reload must not run inside the core. */
     if (setting->kind == SETTING_TOKEN)
-        s->tokens.is_outdated = true;
+        buf_append(&s->tokens.changed, setting->key, strlen(setting->key) + 1);
     modules_setting(&s->modules, setting);
 }
 
@@ -725,6 +725,7 @@ void server_free(struct server *s)
 
     free(s->id);
     access_tokens_free(s->tokens.current);
+    buf_fini(&s->tokens.changed);
     server_store_free(s);
     server_shared_fini(s);
 

@@ -24,12 +24,14 @@
 
 struct server_tokens {
     struct access_tokens *current; /* NULL while the server is open */
-    bool is_outdated;              /* One of the sources of `current` has changed. */
-    bool has_had_stored;           /* The store has or once had a token. */
-    bool needs_marker;             /* The state directory does not record that yet. */
+    bool is_outdated;              /* The configuration or the node's role has changed. */
+    struct buf changed;  /* the names of the stored tokens that have changed since its update, each with a NUL */
+    bool has_had_stored; /* The store has or once had a token. */
+    bool needs_marker;   /* The state directory does not record that yet. */
     uint64_t marker_retry_ms;
     bool has_warned; /* The log says that there is no token. */
     struct err flaw; /* a right of a stored token that matches no service; the code is 0 if there is none */
+    char flawed[TOKEN_NAME_MAX + 1]; /* that token */
 };
 
 struct server {
@@ -156,7 +158,7 @@ int server_reload_request(pid_t pid, struct err *e) MUST_CHECK;
 
 /* Builds the first token set, once a local store has been loaded. */
 void server_tokens_start(struct server *s);
-/* If tokens.is_outdated is set, builds the token set again and passes it to the modules. */
+/* Brings the token set up to date, and passes it to the modules if their clients may be affected. */
 void server_tokens_update(struct server *s);
 
 /* ── limits.c ── */

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "base/text/cstr.h"
 
 #define MARKER_TEXT     "This server has had stored tokens, so its clients need a token even if the store is lost.\n"
 #define MARKER_RETRY_MS 60000
@@ -79,17 +80,6 @@ static void close_if_stored(struct server *s)
     s->tokens.needs_marker = server_has_state_dir(s);
 }
 
-/* Builds the token set, which is NULL for an open server. */
-static struct access_tokens *build(const struct server *s)
-{
-    const struct inputs *in = s->inputs;
-    if (s->tokens.has_had_stored || in->config->access.is_closed || in->tokens != NULL)
-        return access_tokens_merge(in->tokens, s->registry, FALLBACK_NOTHING);
-    if (s->node.role->is_joining)
-        return access_tokens_merge(NULL, s->registry, FALLBACK_STATUS);
-    return NULL;
-}
-
 void server_tokens_start(struct server *s)
 {
     const struct group *group = getgrnam(OPERATOR_GROUP); /* This may block, so it is not repeated. */
@@ -113,21 +103,66 @@ static void warn_if_no_token(struct server *s)
     t->has_warned = has_none;
 }
 
+/* Looks for a flaw in the stored token with this name, unless one is known. */
+static void vet(struct server *s, const char *name)
+{
+    struct server_tokens *t = &s->tokens;
+    if (t->flaw.code == 0 &&
+        access_stored_vet(t->current, name, config_pattern_check, s->inputs->config, &t->flaw) != 0)
+        CSTR_COPY(t->flawed, name);
+}
+
+static void vet_all(struct server *s)
+{
+    uint64_t cursor = 0;
+    s->tokens.flaw.code = 0;
+    for (const struct stored_token *token; (token = registry_next_token(s->registry, &cursor)) != NULL;)
+        vet(s, token->name);
+}
+
+/* Creates the set, gives it the configured tokens, or frees it if the server is open. */
+static void configure(struct server *s)
+{
+    struct server_tokens *t = &s->tokens;
+    const struct inputs *in = s->inputs;
+    struct access_tokens *previous = t->current;
+    bool is_closed = t->has_had_stored || in->config->access.is_closed || in->tokens != NULL;
+    enum access_fallback fallback = is_closed ? FALLBACK_NOTHING : FALLBACK_STATUS;
+    if (!is_closed && !s->node.role->is_joining)
+        t->current = NULL;
+    else if (previous == NULL)
+        t->current = access_tokens_merge(in->tokens, s->registry, fallback);
+    else
+        access_tokens_configure(previous, in->tokens, fallback);
+    modules_tokens(&s->modules, t->current);
+    if (t->current == NULL)
+        access_tokens_free(previous);
+}
+
 void server_tokens_update(struct server *s)
 {
     struct server_tokens *t = &s->tokens;
+    t->is_outdated |= t->changed.len > 0 && !t->has_had_stored;
     if (t->is_outdated)
         close_if_stored(s);
     save_marker(s);
-    if (!t->is_outdated)
+    if (!t->is_outdated && t->changed.len == 0)
         return;
-    struct access_tokens *next = build(s);
-    struct access_tokens *previous = t->current;
-    t->current = next;
+
+    bool has_ended = false, has_flaw_changed = false;
+    for (const char *name = buf_cstr(&t->changed); t->current != NULL && *name != '\0'; name += strlen(name) + 1) {
+        has_ended |= access_tokens_update(t->current, s->registry, name);
+        has_flaw_changed |= t->flaw.code != 0 && strcmp(name, t->flawed) == 0;
+        vet(s, name);
+    }
+    buf_fini(&t->changed);
+    if (t->is_outdated)
+        configure(s);
+    else if (has_ended) /* A further token means nothing to the connected clients. */
+        modules_tokens(&s->modules, t->current);
+    access_tokens_free_ended(t->current);
+    if (t->is_outdated || has_flaw_changed)
+        vet_all(s);
     t->is_outdated = false;
-    t->flaw.code = access_tokens_vet(next, NULL, config_pattern_check, s->inputs->config, &t->flaw);
-    modules_tokens(&s->modules, next);
-    access_track_usage(next, previous);
-    access_tokens_free(previous);
     warn_if_no_token(s);
 }

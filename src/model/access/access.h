@@ -91,10 +91,14 @@ enum access_fallback {
  * token takes precedence over a stored one with the same secret. A stored token with invalid rights is left out. */
 struct access_tokens *access_tokens_merge(const struct access_tokens *configured, const struct registry *r,
                                           enum access_fallback fallback);
-/* Makes a new set record the usage of its tokens, and takes over that of the same names from `previous`, whose clients
- * must have moved to `t`. Either set may be NULL. */
-void access_track_usage(struct access_tokens *t, struct access_tokens *previous);
-/* Returns the usage of a token name, or NULL. `t` may be NULL. */
+/* Replaces the configured tokens of a merged set. */
+void access_tokens_configure(struct access_tokens *t, const struct access_tokens *configured,
+                             enum access_fallback fallback);
+/* Gives a merged set the registry's present value of one name. Returns true if that has ended a token. */
+bool access_tokens_update(struct access_tokens *t, const struct registry *r, const char *name);
+/* Frees the tokens that these two have ended, once each client has had access_reload. `t` may be NULL. */
+void access_tokens_free_ended(struct access_tokens *t);
+/* Returns the usage of a token name in a merged set, or NULL. `t` may be NULL. */
 const struct token_usage *access_usage(const struct access_tokens *t, const char *name);
 /* Records a request in the usage of the client's token, if it has presented one. */
 void access_note_request(const struct access_client *c, uint64_t mono_ms);
@@ -111,9 +115,12 @@ bool access_next_configured(const struct access_tokens *t, size_t *cursor, struc
 
 /* Tests a service pattern in a right. Returns 0 or ERR_BADARG. */
 typedef int access_pattern_test(const char *pattern, const void *arg, struct err *e);
-/* Tests the patterns of all tokens in `t`, which may be NULL, and returns the first error. `path` is the token file; if
- * it is NULL, the stored tokens are tested instead. A token works even with a pattern that no service can match. */
+/* Tests the patterns of the tokens that `t`, which may be NULL, has from the file `path`, and returns the first error.
+ * A token works even with a pattern that no service can match. */
 int access_tokens_vet(const struct access_tokens *t, const char *path, access_pattern_test *test, const void *arg,
+                      struct err *e) MUST_CHECK;
+/* The same for the stored token with this name, if `t` has one. */
+int access_stored_vet(const struct access_tokens *t, const char *name, access_pattern_test *test, const void *arg,
                       struct err *e) MUST_CHECK;
 /* Like access_rights_check, for rights that someone has just typed. Without a `test`, uses service_pattern_check. */
 int access_rights_vet(const char *rights, access_pattern_test *test, const void *arg, struct err *e) MUST_CHECK;
@@ -133,8 +140,8 @@ bool access_may_still_write(const struct access_tokens *t, const struct registra
 /* Sets c->token to the token with that secret, or to NULL. A NULL or empty secret selects the anonymous rights. Without
  * a token set, struct operator_test decides its rights. Also sets c->actor. */
 void access_login(struct access_client *c, const struct access_tokens *t, const char *secret);
-/* Moves a client to a new token set while the old one still exists. A client whose token was revoked becomes anonymous.
- * Returns true if the client keeps its token and its scopes. */
+/* Moves a client to a new or updated set while its token still exists. A client whose token was revoked becomes
+ * anonymous. Returns true if the client keeps its token and its scopes. */
 bool access_reload(struct access_client *c, const struct access_tokens *t);
 
 /* Returns whether the client has `right`. Only RIGHT_READ and RIGHT_WRITE use `service`, which is compared after

@@ -10,27 +10,20 @@
 
 struct token_usage *usage_find(const struct map *all, const char *name)
 {
-    if (all == NULL)
-        return NULL;
     MAP_FOR_EACH_HASH (struct token_usage, u, all, node, hash_text(name, 0))
         if (strcmp(u->name, name) == 0)
             return u;
     return NULL;
 }
 
-struct token_usage *usage_keep(struct map *all, struct map *previous, const char *name)
+struct token_usage *usage_keep(struct map *all, const char *name)
 {
     struct token_usage *u = usage_find(all, name);
     if (u != NULL)
         return u;
-    u = usage_find(previous, name);
-    if (u != NULL) {
-        map_remove(previous, &u->node);
-    } else {
-        u = xcalloc(1, sizeof(*u) + strlen(name) + 1);
-        list_init(&u->uses);
-        strcpy(u->name, name);
-    }
+    u = xcalloc(1, sizeof(*u) + strlen(name) + 1);
+    list_init(&u->uses);
+    strcpy(u->name, name);
     map_insert(all, &u->node, hash_text(name, 0));
     return u;
 }
@@ -42,14 +35,21 @@ static void forget(struct token_usage *u, struct token_use *use)
     free(use);
 }
 
+void usage_drop(struct map *all, struct token_usage *u)
+{
+    if (u == NULL)
+        return;
+    LIST_WHILE_FIRST (struct token_use, use, &u->uses, link)
+        forget(u, use);
+    map_remove(all, &u->node);
+    map_fini(&u->by_address);
+    free(u);
+}
+
 void usage_free_all(struct map *all)
 {
-    MAP_FOR_EACH_SAFE (struct token_usage, u, all, node) {
-        LIST_WHILE_FIRST (struct token_use, use, &u->uses, link)
-            forget(u, use);
-        map_fini(&u->by_address);
-        free(u);
-    }
+    MAP_FOR_EACH_SAFE (struct token_usage, u, all, node)
+        usage_drop(all, u);
     map_fini(all);
 }
 

@@ -26,9 +26,10 @@ struct token_usage {
 
 /* Returns the usage of a name in the map `all`, or NULL. */
 struct token_usage *usage_find(const struct map *all, const char *name);
-/* Returns the usage of a name in `all`. A missing one is moved there from `previous`, which may be NULL, or else
- * created. */
-struct token_usage *usage_keep(struct map *all, struct map *previous, const char *name);
+/* Like usage_find, but creates a missing one. */
+struct token_usage *usage_keep(struct map *all, const char *name);
+/* Removes `u`, which may be NULL, from `all` and frees it. */
+void usage_drop(struct map *all, struct token_usage *u);
 /* Frees the map, which may be zeroed, and its entries. */
 void usage_free_all(struct map *all);
 /* Records a request from `address`. */

@@ -130,7 +130,7 @@ struct module {
     void (*on_event)(void *self, enum module_event event);
     void (*on_change)(void *self, const struct registry_change *change);    /* receives every change, unfiltered */
     void (*on_setting)(void *self, const struct registry_setting *setting); /* the same for settings */
-    /* Receives the token set after the start and after each change. The previous one is valid until it returns. */
+    /* Receives the token set at the start, and if a token may have ended. That stays valid until this returns. */
     void (*on_tokens)(void *self, const struct access_tokens *tokens);
     /* Calls `visit` for each connection of a client, but not for those of other nodes. */
     void (*each_client)(const void *self, access_client_fn *visit, void *arg);

@@ -77,13 +77,8 @@ size_t instance_host_drains(const struct instance *i, const struct override *out
 
 const struct override *registry_next_override(const struct registry *r, uint64_t *cursor)
 {
-    for (;;) {
-        const struct setting_entry *e = setting_entry_next(&r->settings, cursor);
-        if (e == NULL)
-            return NULL;
-        if (e->kind == SETTING_OVERRIDE)
-            return &e->value.override;
-    }
+    const struct setting_entry *e = setting_entry_next(&r->settings, SETTING_OVERRIDE, cursor);
+    return e != NULL ? &e->value.override : NULL;
 }
 
 const struct override *registry_service_override(const struct registry *r, const char *service)

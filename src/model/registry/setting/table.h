@@ -16,6 +16,7 @@ struct setting_entry {
     union setting_value value;       /* `stored`, decoded. */
     struct list writes;              /* Each struct setting_write, oldest first. Only the first can be in flight. */
     uint32_t n_writes;
+    struct token_secret *secrets; /* Owned. A token's items of setting_table.secrets. */
 
     /* The next two members are used only in a cluster. */
     uint64_t revision; /* The store's revision of `stored`, which the next write compares; 0 without a value. */
@@ -30,6 +31,7 @@ struct setting_table {
     size_t cap;
     uint64_t last_order;
     uint32_t n_entries[N_SETTING_KINDS];
+    struct map secrets;   /* The present and earlier secrets of all tokens; see token_index. */
     struct map in_flight; /* Each struct setting_write that the store has, by ticket. */
     struct registry_setting
         *dead; /* What this step has deleted. Its effect points to the key, so the next step frees it. */
@@ -44,8 +46,8 @@ struct setting_entry *setting_entry_find(const struct setting_table *t, enum set
 struct setting_entry *setting_entry_find_or_add(struct setting_table *t, enum setting_kind kind, const char *key);
 /* Frees an entry that has neither a value nor a write. */
 void setting_entry_discard_if_unused(struct setting_table *t, struct setting_entry *e);
-/* Returns the first entry with a value whose `order` is above *cursor, and moves the cursor to it. Returns NULL at the
- * end. O(log n). */
-const struct setting_entry *setting_entry_next(const struct setting_table *t, uint64_t *cursor);
+/* Returns the first entry of this kind that has a value and whose `order` is above *cursor, and moves the cursor to it.
+ * Returns NULL at the end. N_SETTING_KINDS stands for any kind. */
+const struct setting_entry *setting_entry_next(const struct setting_table *t, enum setting_kind kind, uint64_t *cursor);
 
 #endif

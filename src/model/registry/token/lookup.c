@@ -5,11 +5,8 @@
 
 const struct stored_token *registry_next_token(const struct registry *r, uint64_t *cursor)
 {
-    const struct setting_entry *e;
-    while ((e = setting_entry_next(&r->settings, cursor)) != NULL)
-        if (e->kind == SETTING_TOKEN)
-            return &e->value.token;
-    return NULL;
+    const struct setting_entry *e = setting_entry_next(&r->settings, SETTING_TOKEN, cursor);
+    return e != NULL ? &e->value.token : NULL;
 }
 
 const struct stored_token *registry_token(const struct registry *r, const char *name)
