@@ -9,6 +9,8 @@
 
 #include "base/array.h"
 #include "base/hash.h"
+#include "base/list.h"
+#include "base/map.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/host_port.h"
@@ -16,6 +18,15 @@
 #include "control/servicefile/backup.h"
 #include "control/servicefile/definition.h"
 #include "control/servicefile/items.h"
+
+/* A top-level check that waits for its service. A skipped check has no spec. */
+struct top_check {
+    struct map_node node; /* in service_reader.by_service, if it is the first of its service */
+    struct list link;     /* in service_reader.top */
+    struct top_check *next_of_service, *last_of_service;
+    struct definition_check check;
+    struct json_pos pos;
+};
 
 struct service_reader {
     struct decoder decoder;
@@ -25,7 +36,8 @@ struct service_reader {
     bool has_warned_remove;
     /* The top-level checks. They have their own decoder, because the other one frees its strings after each service. */
     struct decoder check_decoder;
-    struct definition top;
+    struct list top;
+    struct map by_service;
 };
 
 /* ── commands ── */
@@ -193,7 +205,28 @@ static int add_instance(struct service_reader *r, const struct json_pos *p, cons
 
 /* ── Consul's IDs and top-level checks ── */
 
-/* Decodes a top-level check into r->top, where it waits for its service. A skipped check has no spec. */
+static struct top_check *first_top_check(const struct service_reader *r, const char *service_id)
+{
+    MAP_FOR_EACH_HASH (struct top_check, first, &r->by_service, node, hash_text(service_id, 0))
+        if (strcmp(first->check.service_id, service_id) == 0)
+            return first;
+    return NULL;
+}
+
+static void add_top_check(struct service_reader *r, const struct definition_check *c, const struct json_pos *p)
+{
+    struct top_check *added = arena_alloc(&r->check_decoder.arena, sizeof(*added));
+    struct top_check *first = first_top_check(r, c->service_id);
+    *added = (struct top_check){.last_of_service = added, .check = *c, .pos = {.value = p->value, .at = p->at}};
+    list_push(&r->top, &added->link);
+    if (first == NULL) {
+        map_insert(&r->by_service, &added->node, hash_text(c->service_id, 0));
+    } else {
+        first->last_of_service->next_of_service = added;
+        first->last_of_service = added;
+    }
+}
+
 static int read_top_check(struct service_reader *r, const struct json_pos *p)
 {
     struct decoder *d = &r->check_decoder;
@@ -220,9 +253,7 @@ static int read_top_check(struct service_reader *r, const struct json_pos *p)
     }
 
     c.service_id = json_string_value(service_id);
-    definition_add(d, &r->top, ATTRIBUTE_CHECK, NULL, c.spec);
-    r->top.last[ATTRIBUTE_CHECK]->check = c;
-    r->top.last[ATTRIBUTE_CHECK]->pos = (struct json_pos){.value = p->value, .at = p->at};
+    add_top_check(r, &c, p);
     return 0;
 }
 
@@ -245,15 +276,11 @@ static int read_top_checks(struct decoder *d, const struct field_value *v, void 
 /* Moves the top-level checks of a service into its definition. */
 static int take_top_checks(struct service_reader *r, struct definition *def, const char *service_id)
 {
-    struct definition_item **link = &r->top.first[ATTRIBUTE_CHECK];
-    while (*link != NULL) {
-        struct definition_item *item = *link;
-        if (strcmp(item->check.service_id, service_id) != 0) {
-            link = &item->next;
-            continue;
-        }
-
-        *link = item->next;
+    struct top_check *item = first_top_check(r, service_id);
+    if (item != NULL)
+        map_remove(&r->by_service, &item->node);
+    for (; item != NULL; item = item->next_of_service) {
+        list_remove(&item->link);
         if (item->check.spec == NULL) {
             def->has_skipped_check = true;
             continue;
@@ -297,11 +324,11 @@ static void keep_service_id(struct service_reader *r, const char *service_id)
 static int keep_loose_checks(struct service_reader *r)
 {
     struct loose_check **link = &r->file->parts.loose_checks;
-    for (struct definition_item *item = r->top.first[ATTRIBUTE_CHECK]; item != NULL; item = item->next) {
+    LIST_FOR_EACH (struct top_check, item, &r->top, link) {
         const struct spec_input in = {
-            .address = "192.0.2.1", .port = "1", .author = AUTHOR_ADMIN, .checks = &item->value, .n_checks = 1};
+            .address = "192.0.2.1", .port = "1", .author = AUTHOR_ADMIN, .checks = &item->check.spec, .n_checks = 1};
         int rc = 0;
-        if (item->value != NULL)
+        if (item->check.spec != NULL)
             rc = validate_at(r, &in, &item->pos);
         if (rc != 0)
             return rc;
@@ -317,7 +344,7 @@ static int keep_loose_checks(struct service_reader *r)
 
 static void warn_of_loose_checks(struct service_reader *r)
 {
-    for (const struct definition_item *item = r->top.first[ATTRIBUTE_CHECK]; item != NULL; item = item->next)
+    LIST_FOR_EACH (const struct top_check, item, &r->top, link)
         json_pos_warn(&r->decoder.text, &item->pos,
                       "this check is ignored: the file has no service with the ID \"%.48s\"; move the check to the "
                       "file of its service, or give the directory to `rollcall agent`",
@@ -629,6 +656,8 @@ static int read_root(struct service_reader *r, const struct json_pos *root)
     else if (rc == 0)
         warn_of_loose_checks(r);
 
+    list_init(&r->top);
+    map_fini(&r->by_service);
     arena_fini(&r->check_decoder.arena);
     return rc;
 }
@@ -671,7 +700,6 @@ static int read_backup(struct service_reader *r, const char *instances, size_t l
     source->text = buf_cstr(&head);
     int rc = read_document(r, head.len);
     buf_fini(&head);
-    r->top = (struct definition){.n_items = 0}; /* Its checks were freed with the head. */
 
     const char *end = whole.text + len - strlen(BACKUP_END);
     for (const char *line = instances; rc == 0 && line < end;) {
@@ -727,6 +755,7 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
     struct service_reader r = {
         .decoder.text = {.label = o->label, .text = text, .warnings = warnings, .err = e}, .options = o, .file = out};
     *out = (struct service_file){.n = 0};
+    list_init(&r.top);
 
     size_t size_max = o->size_max > 0 ? o->size_max : SERVICE_FILE_MAX;
     if (len > size_max)

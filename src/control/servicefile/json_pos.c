@@ -182,19 +182,24 @@ void json_pos_bytes(const struct json_pos *p, char *out)
 
 /* ── error locations ── */
 
+static unsigned count_newlines(const char *from, const char *end)
+{
+    unsigned n = 0;
+    for (; (from = memchr(from, '\n', (size_t)(end - from))) != NULL; from++)
+        n++;
+    return n;
+}
+
 unsigned json_pos_line(struct json_source *t, const struct json_pos *p)
 {
-    if (t->counted == NULL || t->counted > p->at) {
+    if (t->counted == NULL) {
         t->counted = t->text;
         t->line = t->lines_before + 1;
     }
-    for (;;) {
-        const char *newline = memchr(t->counted, '\n', (size_t)(p->at - t->counted));
-        if (newline == NULL)
-            break;
-        t->counted = newline + 1;
-        t->line++;
-    }
+    if (t->counted <= p->at)
+        t->line += count_newlines(t->counted, p->at);
+    else /* as from a warning about a field to the start of its service */
+        t->line -= count_newlines(p->at, t->counted);
     t->counted = p->at;
     return t->line;
 }
