@@ -8,13 +8,16 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/array.h"
 #include "base/duration.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/text/utf8.h"
+#include "base/xalloc.h"
 #include "cli/cluster_status.h"
 #include "client/cmdline/screen.h"
 #include "model/spec/spec.h"
@@ -139,18 +142,46 @@ static void write_listener(struct summary *s, const char *label, const char *fie
 
 enum health { HEALTHY, PARTLY_HEALTHY, NOT_HEALTHY, N_HEALTHS };
 
-/* Returns the health that the service's worst alert implies. A missing primary, for example, shows only there. */
-static enum health health_by_alerts(const struct reply *alerts, const char *service)
+/* The health that an alert implies. A missing primary, for example, shows only there. */
+struct alerted_service {
+    char name[SERVICE_NAME_MAX + 1]; /* normalised */
+    enum health health;
+};
+
+static struct alerted_service alerted_service(const char *name, enum health health)
 {
-    enum health worst = HEALTHY;
+    struct alerted_service a = {.health = health};
+    CSTR_COPY(a.name, name);
+    label_fold(a.name, a.name);
+    return a;
+}
+
+static int compare_alerted(const void *left, const void *right)
+{
+    const struct alerted_service *a = left, *b = right;
+    int order = strcmp(a->name, b->name);
+    return order != 0 ? order : (int)a->health - (int)b->health;
+}
+
+/* Returns an allocated array with an item for each alert, sorted by compare_alerted. */
+static struct alerted_service *sort_alerts(const struct reply *alerts)
+{
+    struct alerted_service *all = xcalloc(alerts->n + 1, sizeof(*all));
     for (size_t i = 0; i < alerts->n; i++) {
-        if (!label_equal(reply_field_text(&alerts->items[i], "service", ""), service))
-            continue;
-        if (strcmp(reply_field_text(&alerts->items[i], "severity", ""), "critical") == 0)
-            return NOT_HEALTHY;
-        worst = PARTLY_HEALTHY;
+        bool is_critical = strcmp(reply_field_text(&alerts->items[i], "severity", ""), "critical") == 0;
+        all[i] = alerted_service(reply_field_text(&alerts->items[i], "service", ""),
+                                 is_critical ? NOT_HEALTHY : PARTLY_HEALTHY);
     }
-    return worst;
+    qsort(all, alerts->n, sizeof(*all), compare_alerted);
+    return all;
+}
+
+static enum health health_by_alerts(const struct alerted_service *sorted, size_t n, const char *service)
+{
+    struct alerted_service key = alerted_service(service, NOT_HEALTHY);
+    while (key.health != HEALTHY && bsearch(&key, sorted, n, sizeof(key), compare_alerted) == NULL)
+        key.health--;
+    return key.health;
 }
 
 /* Judges an item of LIST. A passing instance is missing from DNS if its host name has no address, or if it is doubtful.
@@ -171,12 +202,14 @@ static enum health health_by_instances(const struct reply *service)
 static void write_services(struct summary *s)
 {
     uint64_t n[N_HEALTHS] = {[NOT_HEALTHY] = s->vanished.n};
+    struct alerted_service *alerted = sort_alerts(&s->alerts);
     for (size_t i = 0; i < s->services.n; i++) {
         const struct reply *service = &s->services.items[i];
-        enum health by_alerts = health_by_alerts(&s->alerts, reply_field_text(service, "name", "?"));
+        enum health by_alerts = health_by_alerts(alerted, s->alerts.n, reply_field_text(service, "name", "?"));
         enum health by_instances = health_by_instances(service);
         n[MAX(by_alerts, by_instances)]++;
     }
+    free(alerted);
     uint64_t n_known = server_info_number(s->info, "services");
     uint64_t n_hidden = n_known > s->services.n ? n_known - s->services.n : 0;
     const char *separator = ": ";
