@@ -13,6 +13,8 @@ libdaemon_a_SOURCES = \
 	src/daemon/limits.c \
 	src/daemon/listen_watch.c \
 	src/daemon/listen_watch.h \
+	src/daemon/loader.c \
+	src/daemon/loader.h \
 	src/daemon/metrics.c \
 	src/daemon/modules.c \
 	src/daemon/modules.h \

@@ -54,7 +54,7 @@ static bool add_resolver(void *arg, const struct config_network *network)
     return true;
 }
 
-void server_apply_names(struct server *s, const struct inputs *in)
+void server_apply_names(struct server *s, struct inputs *in)
 {
     const struct config *c = in->config;
     struct ns_addresses ns;
@@ -69,8 +69,9 @@ void server_apply_names(struct server *s, const struct inputs *in)
     hostnet_expand_clients(&s->network->current, &c->dns.client_subnet_from, add_resolver, &resolvers);
 
     struct publish_options o = {
-        .domains = in->names.domains,
-        .n_domains = in->names.n_domains,
+        .domains = in->names->domains,
+        .n_domains = in->names->n_domains,
+        .zone_names = in->prebuilt,
         .negative_ttl_s = c->dns.negative_ttl_s,
         .ttl_min_s = c->dns.ttl_min_s,
         .ttl_s = c->dns.policy.ttl_s,
@@ -83,8 +84,8 @@ void server_apply_names(struct server *s, const struct inputs *in)
                    .txt_meta = c->dns.txt_meta,
                    .version = "rollcall " PACKAGE_VERSION,
                    .server_id = s->id},
-        .clusters = in->names.clusters,
-        .n_clusters = in->names.n_clusters,
+        .clusters = in->names->clusters,
+        .n_clusters = in->names->n_clusters,
         .own_subdomain = c->own_subdomain,
         .has_failover = has_failover(c),
         .services = c->services,
@@ -97,6 +98,7 @@ void server_apply_names(struct server *s, const struct inputs *in)
                     .resolvers = resolvers.networks,
                     .n_resolvers = resolvers.n},
     };
+    in->prebuilt = NULL;
     memcpy(o.failover, c->dns.policy.failover, sizeof(o.failover));
 
     registry_count_quiet_change(s->registry); /* Makes `rollcall export --watch` read the static records again. */
@@ -128,7 +130,7 @@ static int apply_registry(struct server *s, const struct inputs *in)
     int rc = registry_configure(s->registry, &options, &c->dns.policy, sections, c->n_services, t->now_ms, &x);
     if (rc == 0) {
         core_effects(s->core, &x, t);
-        registry_reserve(s->registry, (const char *const *)in->names.reserved, in->names.n_reserved, &x);
+        registry_reserve(s->registry, &in->names->reserved, &x);
         core_effects(s->core, &x, t);
     }
     effects_fini(&x);
@@ -136,7 +138,7 @@ static int apply_registry(struct server *s, const struct inputs *in)
     return rc;
 }
 
-int server_apply(struct server *s, const struct inputs *in, struct err *e)
+int server_apply(struct server *s, struct inputs *in, struct err *e)
 {
     if (s->is_exec_denied && server_runs_programs(in->config)) {
         return err_set(e, ERR_BADARG,

@@ -16,55 +16,54 @@
 
 #define REMEDY          "see `sudo rollcall doctor` or the log on the server's host"
 #define START_WILL_FAIL "is invalid or unreadable, so the next start will fail; " REMEDY
-#define PAUSE_FACTOR    200 /* Loading blocks the control thread, so a pause this many times as long follows it. */
+#define PAUSE_FACTOR    200 /* A load can take seconds of CPU time, so a pause this many times as long follows it. */
 
-static void load_files_again(struct server *s)
+static void judge_service_files(struct server *s)
 {
     struct file_alert *a = &s->file_alert;
-    struct inputs *in;
-    struct err e;
-    if (inputs_load_leniently(&s->source, &in, &e) == 0) {
-        a->has_failed_reload = in->config->local_flaw.code != 0;
-        if (a->has_failed_reload)
-            err_set(&a->reason, ERR_BADARG, "reloads fail: %s", in->config->local_flaw.text);
-        inputs_free(in);
-        return;
-    }
-
-    if (e.line != 0)
-        err_set(&a->reason, ERR_BADARG, "%s:%u " START_WILL_FAIL, e.file, e.line);
-    else
-        err_set(&a->reason, ERR_BADARG, "%s " START_WILL_FAIL, e.file[0] != '\0' ? e.file : "a file");
-}
-
-static void judge(struct server *s)
-{
-    struct file_alert *a = &s->file_alert;
-    a->reason.code = 0;
-    if (a->has_failed_reload)
-        load_files_again(s);
-
     const char *service_file = modules_status(&s->modules).invalid_file;
     if (a->reason.code == 0 && service_file != NULL)
         err_set(&a->reason, ERR_BADARG,
                 "%.120s is invalid or unreadable, so instances may be missing after a restart; " REMEDY, service_file);
 }
 
+void file_alert_loaded(struct server *s, struct inputs *in, const struct err *e)
+{
+    struct file_alert *a = &s->file_alert;
+    a->reason.code = 0;
+    a->has_failed_reload = in == NULL || in->config->local_flaw.code != 0;
+    if (in == NULL && e->line != 0)
+        err_set(&a->reason, ERR_BADARG, "%s:%u " START_WILL_FAIL, e->file, e->line);
+    else if (in == NULL)
+        err_set(&a->reason, ERR_BADARG, "%s " START_WILL_FAIL, e->file[0] != '\0' ? e->file : "a file");
+    else if (a->has_failed_reload)
+        err_set(&a->reason, ERR_BADARG, "reloads fail: %s", in->config->local_flaw.text);
+    inputs_free(in);
+    judge_service_files(s);
+
+    uint64_t pause_ms = (clock_mono_ms() - a->load_start_ms) * PAUSE_FACTOR;
+    timer_restart_from_now(s->loop, &a->timer, MAX(pause_ms, INVALID_FILE_WAIT_MS));
+}
+
 static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     struct server *s = CONTAINER_OF(timer, struct server, file_alert.timer);
-    uint64_t start_ms = clock_mono_ms();
-    judge(s);
-    s->file_alert.has_waited = true;
-
-    uint64_t pause_ms = (clock_mono_ms() - start_ms) * PAUSE_FACTOR;
-    timer_restart_from_now(loop, timer, MAX(pause_ms, INVALID_FILE_WAIT_MS));
+    struct file_alert *a = &s->file_alert;
+    a->has_waited = true;
+    timer_restart_from_now(loop, timer, INVALID_FILE_WAIT_MS);
+    if (!a->has_failed_reload) {
+        a->reason.code = 0;
+        judge_service_files(s);
+    } else if (s->loader.purpose == LOAD_NONE) {
+        a->load_start_ms = clock_mono_ms();
+        loader_start(s, LOAD_TRIAL);
+    }
 }
 
 void file_alert_start(struct server *s)
 {
     ev_init(&s->file_alert.timer, on_timer);
-    judge(s);
+    judge_service_files(s);
 }
 
 static void describe_unserved(const char *file, char *out, size_t cap)

@@ -124,19 +124,19 @@ static void vet_files(struct inputs *in)
 {
     struct config *c = in->config;
     for (size_t i = 0; c->local_flaw.code == 0 && i < c->dns.n_domains; i++)
-        if (in->names.zones[i] != NULL)
-            c->local_flaw = in->names.zones[i]->flaw;
+        if (in->names->zones[i] != NULL)
+            c->local_flaw = in->names->zones[i]->flaw;
     if (c->local_flaw.code == 0 && c->access.tokens != NULL)
         (void)!access_tokens_vet(in->tokens, c->access.tokens, config_pattern_check, c, &c->local_flaw);
 }
 
 /* Fills in `in`, which the caller frees also after a failure. */
-static int load_all(const struct config_source *src, struct inputs *in, struct err *e)
+static int load_all(const struct config_source *src, struct zones *current, struct inputs *in, struct err *e)
 {
     int rc = config_load(src, &in->config, e);
     if (rc != 0)
         return rc;
-    rc = zones_load(in->config, &in->names, e);
+    rc = zones_load(in->config, current, &in->names, e);
     if (rc != 0)
         return rc;
     rc = load_tokens(in->config, src->is_literal, &in->tokens, e);
@@ -157,10 +157,10 @@ static int load_all(const struct config_source *src, struct inputs *in, struct e
     return check_scripts(in->config, e);
 }
 
-int inputs_load(const struct config_source *src, struct inputs **out, struct err *e)
+int inputs_load(const struct config_source *src, struct zones *current, struct inputs **out, struct err *e)
 {
     struct inputs *in = xcalloc(1, sizeof(*in));
-    int rc = load_all(src, in, e);
+    int rc = load_all(src, current, in, e);
     if (rc != 0) {
         inputs_free(in);
         return add_permission_hint(rc, e);
@@ -170,9 +170,9 @@ int inputs_load(const struct config_source *src, struct inputs **out, struct err
     return 0;
 }
 
-int inputs_load_strictly(const struct config_source *src, struct inputs **out, struct err *e)
+int inputs_load_strictly(const struct config_source *src, struct zones *current, struct inputs **out, struct err *e)
 {
-    int rc = inputs_load(src, out, e);
+    int rc = inputs_load(src, current, out, e);
     if (rc != 0 || (*out)->config->local_flaw.code == 0)
         return rc;
     *e = (*out)->config->local_flaw;
@@ -180,13 +180,13 @@ int inputs_load_strictly(const struct config_source *src, struct inputs **out, s
     return e->code;
 }
 
-int inputs_load_leniently(const struct config_source *src, struct inputs **out, struct err *e)
+int inputs_load_leniently(const struct config_source *src, struct zones *current, struct inputs **out, struct err *e)
 {
     struct config_source literal = *src;
     struct err ignored; /* The first error is the one to correct. */
     literal.is_literal = true;
-    int rc = inputs_load(src, out, e);
-    if (rc == 0 || inputs_load(&literal, out, &ignored) != 0)
+    int rc = inputs_load(src, current, out, e);
+    if (rc == 0 || inputs_load(&literal, current, out, &ignored) != 0)
         return rc;
     (*out)->config->local_flaw = *e;
     return 0;
@@ -243,7 +243,7 @@ static int check_late_files(const struct config *c, struct err *e)
 
 int inputs_test(const struct config_source *src, struct inputs **out, struct err *e)
 {
-    int rc = inputs_load_strictly(src, out, e);
+    int rc = inputs_load_strictly(src, NULL, out, e);
     if (rc != 0)
         return rc;
     const char *user = (*out)->config->server.user;
@@ -252,7 +252,7 @@ int inputs_test(const struct config_source *src, struct inputs **out, struct err
         inputs_free(*out);
         if (rc != 0)
             return rc;
-        rc = inputs_load(src, out, e);
+        rc = inputs_load(src, NULL, out, e);
         if (rc != 0)
             return rc;
     }
@@ -321,7 +321,7 @@ void inputs_free(struct inputs *in)
     modules_unload(&in->files);
     access_tokens_free(in->tokens);
     access_tokens_free(in->local);
-    zones_fini(&in->names);
+    zones_unref(in->names);
     config_free(in->config);
     free(in);
 }

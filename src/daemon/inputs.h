@@ -12,16 +12,20 @@ struct inputs {
     struct config *config;
     struct access_tokens *tokens; /* the configured ones, or NULL; modules use struct server_tokens */
     struct access_tokens *local;  /* has [access] local as its anonymous rights */
-    struct zones names;
+    struct zones *names;
+    struct zone_names *prebuilt; /* from `names`, until server_apply_names takes it; may be NULL */
     struct module_files files;
 };
 
-/* Loads and validates all files. Returns 0 or ERR_*. On failure there is nothing to free. */
-int inputs_load(const struct config_source *src, struct inputs **out, struct err *e) MUST_CHECK;
+/* Loads and validates all files. Returns 0 or ERR_*. On failure there is nothing to free. `current` is for
+ * zones_load. Only one thread at a time may load, because it looks up users and counts references. */
+int inputs_load(const struct config_source *src, struct zones *current, struct inputs **out, struct err *e) MUST_CHECK;
 /* Like inputs_load, but a flaw in a local file is an error. For what an operator asks for and can correct at once. */
-int inputs_load_strictly(const struct config_source *src, struct inputs **out, struct err *e) MUST_CHECK;
+int inputs_load_strictly(const struct config_source *src, struct zones *current, struct inputs **out,
+                         struct err *e) MUST_CHECK;
 /* Like inputs_load, for what must not fail. Values that conflict only without their quotes or spaces are a flaw. */
-int inputs_load_leniently(const struct config_source *src, struct inputs **out, struct err *e) MUST_CHECK;
+int inputs_load_leniently(const struct config_source *src, struct zones *current, struct inputs **out,
+                          struct err *e) MUST_CHECK;
 /* inputs_load_strictly for -t. Root permanently switches to the server's user, which must be able to read the
  * files, run the programs and write the store. */
 int inputs_test(const struct config_source *src, struct inputs **out, struct err *e) MUST_CHECK;

@@ -153,7 +153,7 @@ static void open_log(const struct config *c)
 /* Completes -t: checks the service files, prints the result, and returns the exit status. Frees `in`. */
 static int finish_test(const struct options *o, struct inputs *in)
 {
-    int rc = services_check(in->config, &in->names, print_error);
+    int rc = services_check(in->config, in->names, print_error);
     inputs_each_ignored(in, print_note);
     listen_watch_test(in->config, stderr);
     inputs_free(in);
@@ -207,14 +207,14 @@ static int show_config(struct options *o)
  * server must still start, but not with more anonymous rights. It raises an alert once it has loaded the store. */
 static int load_for_start(const struct config_source *src, struct shared_text *copy, struct inputs **out, struct err *e)
 {
-    int rc = inputs_load_leniently(src, out, e);
+    int rc = inputs_load_leniently(src, NULL, out, e);
     if (rc == 0 || copy == NULL)
         return rc;
     shared_text_keep_access(copy);
     struct config_source reduced = *src;
     struct err ignored; /* The first error is the one to correct. */
     reduced.may_lack_regions = true;
-    return inputs_load_leniently(&reduced, out, &ignored);
+    return inputs_load_leniently(&reduced, NULL, out, &ignored);
 }
 
 /* Loads the files, and then tests them, repairs the store or runs the server. Returns the exit status. As PID 1, it

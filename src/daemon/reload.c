@@ -1,6 +1,6 @@
 /* Reloads the configuration, on SIGHUP or at the request of `rollcalld --reload`.
  *
- * A reload reads all files before it changes anything, so an invalid file only produces a log message. Applying the
+ * The loader reads all files before anything changes, so an invalid file only produces a log message. Applying the
  * configuration can still fail in a library or on a script's user; the old one is then reapplied as a rollback.
  * Changed options that need a restart are logged and keep their old values. */
 #include "config.h" /* _GNU_SOURCE */
@@ -27,7 +27,7 @@ static int apply_or_roll_back(struct server *s, struct inputs *next, struct err 
         log_event(LOG_LEVEL_ERROR, "reload_rollback_failed", "reason", rollback_err.text, NULL);
         return rc; /* Leak `next`, because parts of it may still be in use. */
     }
-    inputs_free(next);
+    loader_discard(s, next);
     return rc;
 }
 
@@ -41,19 +41,15 @@ static void warn_if_restart_needed(const struct config *initial, const struct co
     buf_fini(&options);
 }
 
-int server_read_and_apply(struct server *s, bool is_strict, struct err *e)
+/* Takes ownership of `next`. On failure the current inputs stay. */
+static int apply_inputs(struct server *s, struct inputs *next, struct err *e)
 {
+    int rc = modules_check(&s->modules, &next->files, e);
     /* While publishing is stalled, a reload would create another complete snapshot that could not be freed. */
     if (publish_stalled_since_ms(s->publisher) != 0)
-        return err_set(e, ERR_UNAVAILABLE, "cannot publish DNS changes: a worker thread is stalled");
-
-    struct inputs *next;
-    int rc = (is_strict ? inputs_load_strictly : inputs_load_leniently)(&s->source, &next, e);
-    if (rc != 0)
-        return rc;
-    rc = modules_check(&s->modules, &next->files, e);
+        rc = err_set(e, ERR_UNAVAILABLE, "cannot publish DNS changes: a worker thread is stalled");
     if (rc != 0) {
-        inputs_free(next);
+        loader_discard(s, next);
         return rc;
     }
 
@@ -67,6 +63,8 @@ int server_read_and_apply(struct server *s, bool is_strict, struct err *e)
     struct inputs *previous = s->inputs;
     s->inputs = next; /* A module may emit an event that applies them again. */
     modules_reloaded(&s->modules, next, &s->limits);
+    zones_unref(previous->names); /* The inputs that are kept need only their options. */
+    previous->names = NULL;
     if (previous != s->initial && previous != s->at_workers)
         inputs_free(previous);
 
@@ -75,29 +73,27 @@ int server_read_and_apply(struct server *s, bool is_strict, struct err *e)
     return 0;
 }
 
-int server_reload(struct server *s, struct err *e)
+int server_apply_shared(struct server *s, const struct ini_file *shared, struct err *e)
+{
+    s->is_reload_due |= s->loader.purpose == LOAD_RELOAD; /* It has the earlier settings, so it must start again. */
+    loader_discard(s, loader_take(&s->loader));
+    main_loop_wake(s->main_loop);
+
+    struct config_source source = s->source;
+    struct inputs *next;
+    source.shared = shared;
+    int rc = inputs_load_leniently(&source, s->inputs->names, &next, e);
+    if (rc == 0)
+        rc = apply_inputs(s, next, e);
+    if (rc == 0)
+        s->source = source;
+    return rc;
+}
+
+void server_reload(struct server *s)
 {
     sd_notify_reloading();
-    s->shared.may_differ = true; /* The files may now suit shared settings that this node has failed to apply. */
-    server_shared_update(s);
-
-    int rc = server_read_and_apply(s, true, e);
-    s->file_alert.has_failed_reload = rc != 0;
-    if (rc == 0) {
-        crashes_release_all(s);
-        s->pending_reloads++; /* server_reload_tick reports it. */
-        return 0;
-    }
-
-    s->failed_reloads++;
-    log_event(LOG_LEVEL_ERROR, "reload_failed", "reason", e->text, "impact",
-              "the previous configuration remains in effect", NULL);
-
-    char state[ERR_TEXT_MAX + 32];
-    int first_line_len = (int)strcspn(e->text, "\n");
-    snprintf(state, sizeof(state), "READY=1\nSTATUS=Reload failed: %.*s", first_line_len, e->text);
-    sd_notify_send(state);
-    return rc;
+    s->is_reload_due = true;
 }
 
 /* Sends `text` to the waiting --reload client, closes its connection, and resumes accepting such clients. */
@@ -109,6 +105,46 @@ static void reply(struct server *s, const char *text)
     ev_io_start(s->loop, &s->on_reload_request);
 }
 
+/* `next` is NULL if the load has failed with `e`. */
+static void finish_reload(struct server *s, struct inputs *next, struct err *e)
+{
+    s->file_alert.has_failed_reload = next == NULL || apply_inputs(s, next, e) != 0;
+    if (!s->file_alert.has_failed_reload) {
+        crashes_release_all(s);
+        s->pending_reloads++; /* server_reload_tick reports it. */
+        return;
+    }
+
+    s->failed_reloads++;
+    log_event(LOG_LEVEL_ERROR, "reload_failed", "reason", e->text, "impact",
+              "the previous configuration remains in effect", NULL);
+    if (s->is_reload_due) /* The files may have been corrected for that request. */
+        return;
+
+    char state[ERR_TEXT_MAX + 32];
+    int first_line_len = (int)strcspn(e->text, "\n");
+    snprintf(state, sizeof(state), "READY=1\nSTATUS=Reload failed: %.*s", first_line_len, e->text);
+    sd_notify_send(state);
+    if (s->reload_client >= 0)
+        reply(s, e->text);
+}
+
+void server_reload_advance(struct server *s)
+{
+    struct loader *l = &s->loader;
+    if (l->is_done && l->purpose == LOAD_RELOAD)
+        finish_reload(s, loader_take(l), &l->error);
+    else if (l->is_done)
+        file_alert_loaded(s, loader_take(l), &l->error);
+    if (!s->is_reload_due || l->purpose != LOAD_NONE || s->lifecycle.stop != STOP_NONE)
+        return;
+
+    s->shared.may_differ = true; /* The files may now suit shared settings that this node has failed to apply. */
+    server_shared_update(s);
+    s->is_reload_due = false;
+    loader_start(s, LOAD_RELOAD);
+}
+
 void server_reload_tick(struct server *s)
 {
     if (s->pending_reloads == 0 || modules_status(&s->modules).is_reloading)
@@ -117,24 +153,23 @@ void server_reload_tick(struct server *s)
         s->reloads++;
         log_event(LOG_LEVEL_INFO, "reloaded", "file", s->source.path, NULL);
     }
+    if (s->is_reload_due || s->loader.purpose == LOAD_RELOAD) /* The latest request has no result yet. */
+        return;
     sd_notify_send("READY=1\nSTATUS=");
     if (s->reload_client >= 0)
         reply(s, "ok");
 }
 
-/* Called when a --reload client connects, which is its request to reload. A failure is reported to it at once;
- * server_reload_tick reports success. */
+/* Called when a --reload client connects, which is its request to reload. */
 static void on_request(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct server *s = CONTAINER_OF(io, struct server, on_reload_request);
-    struct err e;
     pid_t pid;
     s->reload_client = handover_accept(io->fd, &pid);
     if (s->reload_client < 0)
         return;
     ev_io_stop(loop, io); /* Other clients wait in the backlog until this one has its reply. */
-    if (server_reload(s, &e) != 0)
-        reply(s, e.text);
+    server_reload(s);
 }
 
 /* Writes the name of the --reload socket of server `pid` to `out`, and returns `out`. The name includes the PID

@@ -220,6 +220,7 @@ static void on_iteration_end(void *arg)
 {
     struct server *s = arg;
     check_headroom(s);
+    server_reload_advance(s);
     modules_emit(&s->modules, MODULE_BEFORE_CORE);
     core_tick(s->core, s->time);
     if (server_shared_update(s))
@@ -257,8 +258,7 @@ static void on_stop_signal(struct ev_loop *loop, struct ev_signal *w, int events
 
 static void on_reload_signal(struct ev_loop *loop, struct ev_signal *w, int events)
 {
-    struct err e;
-    server_reload(w->data, &e);
+    server_reload(w->data);
 }
 
 /* ── startup ── */
@@ -699,6 +699,7 @@ static void ignore_signals(void)
 void server_stop(struct server *s)
 {
     ignore_signals();
+    loader_discard(s, loader_take(&s->loader));
     crashes_stop(s);
     old_process_stop(s);
     modules_stop(&s->modules);

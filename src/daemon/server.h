@@ -15,6 +15,7 @@
 #include "daemon/file_alert.h"
 #include "daemon/inputs.h"
 #include "daemon/listen_watch.h"
+#include "daemon/loader.h"
 #include "daemon/shared.h"
 #include "daemon/upgrade/new_process.h"
 #include "daemon/upgrade/old_process.h"
@@ -32,6 +33,7 @@ struct server_tokens {
     bool has_warned; /* The log says that there is no token. */
     struct err flaw; /* a right of a stored token that matches no service; the code is 0 if there is none */
     char flawed[TOKEN_NAME_MAX + 1]; /* that token */
+    uint64_t domains_hash;           /* of the domains with which the rights were vetted */
 };
 
 struct server {
@@ -55,6 +57,8 @@ struct server {
     struct ev_signal on_term, on_int, on_hup, on_usr1, on_usr2;
     unsigned n_stop_signals;
     struct ev_io on_reload_request;
+    struct loader loader;
+    bool is_reload_due;       /* A request awaits a load that begins after it. */
     int reload_client;        /* the connection of --reload that waits for its reply, or -1 */
     unsigned pending_reloads; /* accepted reloads that a module has not completed yet */
     pid_t main_pid;           /* the PID that the supervisor knows: 1 after daemonize_under_init */
@@ -141,12 +145,14 @@ void server_connect_cluster(struct server *s);
 
 /* ── reload.c ── */
 
-/* Reads and applies all files again; server_reload_tick reports the success. After an error, the previous configuration
- * stays in effect, and the reason goes to the log and to systemd. */
-int server_reload(struct server *s, struct err *e);
-/* Loads all files and s->source.shared, and applies them. On failure the current inputs stay. Reports nothing.
- * With `is_strict`, a flaw in a local file is a failure. */
-int server_read_and_apply(struct server *s, bool is_strict, struct err *e) MUST_CHECK;
+/* Requests a reload. After an error, the previous configuration stays in effect, and the reason goes to the log and to
+ * systemd. */
+void server_reload(struct server *s);
+/* Handles the result of the loader, and starts it for a requested reload. Call it before the core runs. */
+void server_reload_advance(struct server *s);
+/* Loads all files at once with these shared settings, which may be NULL, and applies them even with a flaw. On failure
+ * the current inputs and s->source.shared stay. Reports nothing. */
+int server_apply_shared(struct server *s, const struct ini_file *shared, struct err *e) MUST_CHECK;
 void server_reload_tick(struct server *s); /* Reports successful reloads once all modules have completed them. */
 /* Starts to accept `rollcalld --reload` clients, each of which causes a reload. Logs a warning if that fails. */
 void server_reload_listen(struct server *s);
@@ -170,9 +176,9 @@ void server_fit_limits(struct server *s, const struct config *c);
 /* ── apply.c ── */
 
 /* Applies the options that can fail, at startup and on reload. */
-int server_apply(struct server *s, const struct inputs *in, struct err *e) MUST_CHECK;
+int server_apply(struct server *s, struct inputs *in, struct err *e) MUST_CHECK;
 /* Applies the domains, zone files, regions and response options, which also depend on the networks and the nodes. */
-void server_apply_names(struct server *s, const struct inputs *in);
+void server_apply_names(struct server *s, struct inputs *in);
 /* Derives the registry's options from `c` and the store type. `out` points into `c`. */
 void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out);
 

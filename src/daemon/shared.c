@@ -159,10 +159,8 @@ static int apply_published(struct server *s, struct shared_version *version, str
     if (rc != 0)
         return rc;
 
-    s->source.shared = ini_of(next);
-    rc = server_read_and_apply(s, false, e);
+    rc = server_apply_shared(s, ini_of(next), e);
     if (rc != 0) {
-        s->source.shared = ini_of(s->shared.applied);
         shared_text_free(next);
         return rc;
     }
@@ -300,13 +298,14 @@ static int check_listeners(const struct config *c, const struct config_listen *a
 }
 
 /* Loads this node's files with the proposed settings, as a reload would, and discards the result. */
-static int try_load(const struct server *s, const struct proposal *p, const struct shared_request *q, struct err *e)
+static int try_load(struct server *s, const struct proposal *p, const struct shared_request *q, struct err *e)
 {
     struct config_source source = s->source;
     struct inputs *next;
     source.shared = p->ini;
     bool is_restore = strcmp(q->layer.label, SHARED_BACKUP_NAME) == 0;
-    int rc = (is_restore ? inputs_load_leniently : inputs_load)(&source, &next, e);
+    loader_wait(&s->loader);
+    int rc = (is_restore ? inputs_load_leniently : inputs_load)(&source, s->inputs->names, &next, e);
     if (rc != 0)
         return rc;
     if (next->config->shared_flaw.code != 0 && !is_restore)

@@ -13,6 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/hash.h"
 #include "base/log.h"
 #include "base/text/cstr.h"
 
@@ -149,8 +150,8 @@ void server_tokens_update(struct server *s)
     if (!t->is_outdated && t->changed.len == 0)
         return;
 
-    bool has_ended = false, has_flaw_changed = false;
-    for (const char *name = buf_cstr(&t->changed); t->current != NULL && *name != '\0'; name += strlen(name) + 1) {
+    bool is_new = t->current == NULL, has_ended = false, has_flaw_changed = false;
+    for (const char *name = buf_cstr(&t->changed); !is_new && *name != '\0'; name += strlen(name) + 1) {
         has_ended |= access_tokens_update(t->current, s->registry, name);
         has_flaw_changed |= t->flaw.code != 0 && strcmp(name, t->flawed) == 0;
         vet(s, name);
@@ -161,8 +162,11 @@ void server_tokens_update(struct server *s)
     else if (has_ended) /* A further token means nothing to the connected clients. */
         modules_tokens(&s->modules, t->current);
     access_tokens_free_ended(t->current);
-    if (t->is_outdated || has_flaw_changed)
+    const struct config *c = s->inputs->config;
+    uint64_t domains_hash = hash_bytes(c->dns.domains, c->dns.n_domains * sizeof(c->dns.domains[0]), 0);
+    if (is_new || has_flaw_changed || domains_hash != t->domains_hash) /* No other option can make a flaw. */
         vet_all(s);
+    t->domains_hash = domains_hash;
     t->is_outdated = false;
     warn_if_no_token(s);
 }

@@ -33,6 +33,7 @@ struct zone_parser {
     struct zone_records records;
     size_t n_skipped; /* See struct zone. */
     struct err first_skipped, flaw;
+    struct buf files; /* See note_file. */
 };
 
 #define PARSE_ERROR(parser, ...) zone_error((parser)->e, (parser)->file_name, (parser)->line, __VA_ARGS__)
@@ -208,9 +209,19 @@ static int read_record(struct zone_parser *parser, const char *text)
 
 static int read_file(struct zone_parser *parser, const char *name, const char *text, size_t len);
 
+/* Appends the path with its NUL, the length and the text. A file that does not exist has a NULL `text`. */
+static void note_file(struct buf *files, const char *path, const char *text, size_t len)
+{
+    size_t noted_len = text != NULL ? len : SIZE_MAX;
+    buf_append(files, path, strlen(path) + 1);
+    buf_append(files, &noted_len, sizeof(noted_len));
+    if (text != NULL)
+        buf_append(files, text, len);
+}
+
 /* Reads the file `name`, which is absolute or relative to the directory of the file `base`, into `text`. Outputs its
  * full name in `path`. Returns ERR_LIMIT if that is too long, or else the result of the source's `read`. */
-static int fetch(const struct zone_parser *parser, const char *base, struct zone_word name, char path[PATH_MAX],
+static int fetch(struct zone_parser *parser, const char *base, struct zone_word name, char path[PATH_MAX],
                  struct buf *text, struct err *e)
 {
     const char *slash = strrchr(base, '/');
@@ -220,7 +231,9 @@ static int fetch(const struct zone_parser *parser, const char *base, struct zone
     int path_len = snprintf(path, PATH_MAX, "%.*s%.*s", directory_len, base, (int)name.len, name.at);
     if (path_len >= PATH_MAX)
         return err_set(e, ERR_LIMIT, "the path is too long");
-    return parser->source->read(path, text, e);
+    int rc = parser->source->read(path, text, e);
+    note_file(&parser->files, path, rc == 0 ? buf_cstr(text) : NULL, text->len);
+    return rc;
 }
 
 /* Reads and parses an included file. BIND and NSD resolve all relative paths against one directory, and Knot DNS
@@ -354,6 +367,7 @@ int zone_parse(const struct zone_source *source, const struct dns_name *apex, ui
     struct zone_parser parser = {.source = source, .e = e, .apex = *apex, .origin = *apex, .ttl_s = default_ttl};
     dns_name_fold_exact(&parser.apex);
     zone_records_init(&parser.records);
+    note_file(&parser.files, source->file_name, source->text, source->len);
     int rc = read_file(&parser, source->file_name, source->text, source->len);
     if (rc == 0 && parser.n_skipped > 0 && parser.records.n == 0) /* The file is for another zone. */
         rc = err_in_file(e, ERR_FORMAT, source->file_name, 0, "%s", parser.first_skipped.text);
@@ -363,7 +377,34 @@ int zone_parse(const struct zone_source *source, const struct dns_name *apex, ui
         (*out)->n_skipped = parser.n_skipped;
         (*out)->first_skipped = parser.first_skipped;
         (*out)->flaw = parser.flaw;
+        (*out)->default_ttl = default_ttl;
+        (*out)->files = parser.files;
+    } else {
+        buf_fini(&parser.files);
     }
     zone_records_fini(&parser.records);
     return rc;
+}
+
+bool zone_is_current(const struct zone *z, const struct zone_source *source, const struct dns_name *apex,
+                     uint32_t default_ttl)
+{
+    struct buf noted = {0}, text = {.limit = ZONE_TEXT_MAX};
+    bool is_same = z->default_ttl == default_ttl && dns_name_is_equal(&z->apex, apex);
+    note_file(&noted, source->file_name, source->text, source->len);
+    for (size_t at = 0; is_same;) {
+        is_same = noted.len <= z->files.len - at && memcmp(z->files.data + at, noted.data, noted.len) == 0;
+        at += noted.len;
+        if (!is_same || at == z->files.len)
+            break;
+        const char *path = (const char *)z->files.data + at;
+        buf_reset(&text);
+        buf_reset(&noted);
+        int rc = source->read(path, &text, NULL);
+        note_file(&noted, path, rc == 0 ? buf_cstr(&text) : NULL, text.len);
+        is_same = rc == 0 || rc == ERR_NOTFOUND;
+    }
+    buf_fini(&noted);
+    buf_fini(&text);
+    return is_same;
 }

@@ -27,10 +27,12 @@ struct zone_rrset {
 struct zone {
     struct dns_name apex; /* In lower case. */
     size_t n;
-    struct zone_rrset *rrsets; /* One per owner and type, in unspecified order. */
+    struct zone_rrset *rrsets; /* One per owner and type, sorted by the owner's length, the owner and the type. */
     size_t n_skipped;          /* Records whose owner is outside the zone. */
     struct err first_skipped;  /* Describes the first of them as "FILE:LINE: message". */
     struct err flaw;           /* Likewise for the first name with a stray character, which loads as it is. */
+    uint32_t default_ttl;
+    struct buf files; /* Every read of the parser with its result, for zone_is_current. */
 };
 
 #define ZONE_TEXT_MAX  (64u << 20) /* Bytes in all files of a zone. */
@@ -54,7 +56,12 @@ struct zone_source {
  * names with more than ZONE_TYPES_MAX types. */
 int zone_parse(const struct zone_source *source, const struct dns_name *apex, uint32_t default_ttl, struct zone **out,
                struct err *e) MUST_CHECK;
-void zone_free(struct zone *z); /* Accepts NULL. */
+/* Returns true if zone_parse would return this zone again. It reads and compares all files, because their sizes and
+ * times prove nothing. */
+bool zone_is_current(const struct zone *z, const struct zone_source *source, const struct dns_name *apex,
+                     uint32_t default_ttl);
+bool zone_has_same_records(const struct zone *a, const struct zone *b); /* Either may be NULL. */
+void zone_free(struct zone *z);                                         /* Accepts NULL. */
 /* Returns the RRset with this lower-case owner and type, or NULL. The zone owns the result. */
 const struct zone_rrset *zone_find(const struct zone *z, const struct dns_name *owner_exact, uint16_t type);
 

@@ -343,10 +343,29 @@ void zone_free(struct zone *z)
     if (z == NULL)
         return;
     struct zone_store *s = CONTAINER_OF(z, struct zone_store, zone);
+    buf_fini(&z->files);
     free(z->rrsets);
     free(s->rdata);
     free(s->wire);
     free(s);
+}
+
+static bool is_same_set(const struct zone_rrset *a, const struct zone_rrset *b)
+{
+    bool is_same = a->type == b->type && a->ttl == b->ttl && a->n == b->n && dns_name_is_equal(&a->owner, &b->owner);
+    for (size_t i = 0; is_same && i < a->n; i++)
+        is_same =
+            a->rdata[i].len == b->rdata[i].len && memcmp(a->rdata[i].wire, b->rdata[i].wire, a->rdata[i].len) == 0;
+    return is_same;
+}
+
+bool zone_has_same_records(const struct zone *a, const struct zone *b)
+{
+    size_t n = a != NULL ? a->n : 0;
+    bool is_same = n == (b != NULL ? b->n : 0);
+    for (size_t i = 0; is_same && a != b && i < n; i++)
+        is_same = is_same_set(&a->rrsets[i], &b->rrsets[i]);
+    return is_same;
 }
 
 const struct zone_rrset *zone_find(const struct zone *z, const struct dns_name *owner_exact, uint16_t type)

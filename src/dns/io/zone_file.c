@@ -63,3 +63,13 @@ int zone_load(const char *path, const struct dns_name *apex, uint32_t default_tt
     buf_fini(&text);
     return rc;
 }
+
+bool zone_file_is_current(const struct zone *z, const char *path, const struct dns_name *apex, uint32_t default_ttl)
+{
+    struct buf text = {.limit = ZONE_TEXT_MAX};
+    bool is_read = z->flaw.code == 0 && read_file(path, &text, NULL) == 0; /* A flaw may stem from another parse. */
+    struct zone_source source = {.text = buf_cstr(&text), .len = text.len, .file_name = path, .read = read_included};
+    bool is_current = is_read && zone_is_current(z, &source, apex, default_ttl);
+    buf_fini(&text);
+    return is_current;
+}

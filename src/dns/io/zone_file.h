@@ -7,5 +7,7 @@
 /* Reads `path` and passes it to zone_parse. Also returns ERR_IO, or ERR_LIMIT if the file exceeds 64 MiB. */
 int zone_load(const char *path, const struct dns_name *apex, uint32_t default_ttl, struct zone **out,
               struct err *e) MUST_CHECK;
+/* Returns true if zone_load would return `z` again. `apex` is in lower case. */
+bool zone_file_is_current(const struct zone *z, const char *path, const struct dns_name *apex, uint32_t default_ttl);
 
 #endif

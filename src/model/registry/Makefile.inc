@@ -90,6 +90,7 @@ libregistry_a_SOURCES = \
 	src/model/registry/quota/storage.c \
 	src/model/registry/registry.c \
 	src/model/registry/registry.h \
+	src/model/registry/reserved.h \
 	src/model/registry/resolved.c \
 	src/model/registry/resolved.h \
 	src/model/registry/resolved_table.c \

@@ -2,12 +2,11 @@
  * domain. */
 #include "model/registry/names.h"
 
-#include <stdlib.h>
 #include <string.h>
 
-#include "base/xalloc.h"
 #include "model/registry/entry.h"
 #include "model/registry/private.h"
+#include "model/registry/reserved.h"
 
 struct reserved_name {
     struct map_node node;
@@ -18,15 +17,15 @@ bool is_reserved(const struct registry *r, const char *service, const char *id)
 {
     char name[2 * FOLDED_MAX];
     size_t len = 0;
-    if (r->reserved.len == 0)
+    if (r->reserved == NULL)
         return false;
     if (id != NULL) {
         len = fold_name(id, name);
         name[len++] = '.';
     }
     len += fold_name(service, name + len);
-    uint64_t hash = name_hash(r, name, len);
-    MAP_FOR_EACH_HASH (struct reserved_name, item, &r->reserved, node, hash)
+    uint64_t hash = hash_bytes(name, len, 0);
+    MAP_FOR_EACH_HASH (struct reserved_name, item, &r->reserved->names, node, hash)
         if (strcmp(item->folded, name) == 0)
             return true;
     return false;
@@ -62,21 +61,18 @@ int check_name_conflicts(const struct registry *r, const struct entry *e, const 
     return 0;
 }
 
-/* ── replacing the reserved names ── */
+/* ── building the set ── */
 
-void reserved_free(struct map *names)
+void reserved_add(struct reserved_names *all, const char *name)
 {
-    map_free_entries(names, offsetof(struct reserved_name, node));
+    struct reserved_name *one = arena_alloc(&all->arena, sizeof(*one) + strlen(name) + 1);
+    map_insert(&all->names, &one->node, hash_text(label_fold(name, one->folded), 0)); /* The operator chooses them. */
+    all->digest += one->node.hash;
 }
 
-void reserved_set(struct registry *r, const char *const *names, size_t n)
+void reserved_fini(struct reserved_names *all)
 {
-    reserved_free(&r->reserved);
-    r->reserved = (struct map){.len = 0};
-    for (size_t i = 0; i < n; i++) {
-        size_t len = strlen(names[i]);
-        struct reserved_name *one = xcalloc(1, sizeof(*one) + len + 1);
-        label_fold(names[i], one->folded);
-        map_insert(&r->reserved, &one->node, name_hash(r, one->folded, len));
-    }
+    map_fini(&all->names);
+    arena_fini(&all->arena);
+    all->digest = 0;
 }

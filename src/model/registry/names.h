@@ -31,8 +31,5 @@ bool is_reserved(const struct registry *r, const char *service, const char *id);
 /* Returns ERR_BADARG if a name is reserved, or if the service name ends in a served domain. */
 int check_name_conflicts(const struct registry *r, const struct entry *e, const struct instance_spec *spec,
                          struct err *x) MUST_CHECK;
-/* Replaces the reserved names. */
-void reserved_set(struct registry *r, const char *const *names, size_t n);
-void reserved_free(struct map *names); /* Frees the map and its entries. */
 
 #endif

@@ -17,6 +17,7 @@
 #include "model/registry/health/checks.h"
 #include "model/registry/lease/timer.h"
 #include "model/registry/names.h"
+#include "model/registry/reserved.h"
 #include "model/registry/private.h"
 
 /* ── a service's default check, stored in a reference-counted block ── */
@@ -198,16 +199,13 @@ int registry_configure(struct registry *r, const struct registry_options *o, con
 
 /* ── names reserved by zone file records ── */
 
-void registry_reserve(struct registry *r, const char *const *names, size_t n, struct effects *out)
+void registry_reserve(struct registry *r, const struct reserved_names *names, struct effects *out)
 {
     registry_free_dead(r);
-    uint64_t digest = 0;
-    for (size_t i = 0; i < n; i++)
-        digest += name_hash(r, names[i], strlen(names[i]));
-    if (digest == r->reserved_digest)
+    r->reserved = names;
+    if (names->digest == r->reserved_digest)
         return;
-    reserved_set(r, names, n);
-    r->reserved_digest = digest;
+    r->reserved_digest = names->digest;
     LIST_FOR_EACH (struct service_entry, s, &r->order, link) {
         bool is_hidden = !service_name_is_in_dns(s->pub.name) || is_reserved(r, s->pub.name, NULL);
         if (is_hidden == s->pub.is_hidden)

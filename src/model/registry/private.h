@@ -19,8 +19,9 @@ struct registry {
     struct instance_spec *default_check; /* The block that contains defaults.check. */
     uint64_t key, revision, next_ticket, last_order;
     uint32_t next_epoch;
-    struct map services, instances, ops, reserved;
-    uint64_t reserved_digest;         /* Lets a reload with the same names skip the services. */
+    struct map services, instances, ops;
+    const struct reserved_names *reserved; /* Borrowed; may be NULL. */
+    uint64_t reserved_digest;
     struct map static_defs, resolved; /* Initialized on first use. */
     bool is_changing_static;          /* See registry_set_changing_static. */
     struct list order;                /* All services, in order of creation. */

@@ -229,10 +229,10 @@ struct service_section {
 int registry_configure(struct registry *r, const struct registry_options *o, const struct service_policy *defaults,
                        const struct service_section *sections, size_t n_sections, uint64_t now_ms,
                        struct effects *out) MUST_CHECK;
-/* Replaces the set of names reserved by zone files, relative to the domain ("ns", "id.web", "_http._tcp.web"). REGISTER
- * rejects these names, and existing services that match are hidden (CHANGE_POLICY). A name with a dot in front is a
- * served domain, in which a new service name must not end. */
-void registry_reserve(struct registry *r, const char *const *names, size_t n, struct effects *out);
+/* Borrows the names that zone files reserve, until the next call. REGISTER rejects them, and existing services that
+ * match are hidden (CHANGE_POLICY). */
+struct reserved_names;
+void registry_reserve(struct registry *r, const struct reserved_names *names, struct effects *out);
 
 /* Adds or replaces a static instance, which a service file or an imported etcd key defines. It is permanent, is not
  * stored, and ignores `remove=`. Clients cannot change or deregister it, and an existing registration of its ID is

@@ -25,7 +25,8 @@ libpublish_a_SOURCES = \
 	src/nameserver/publish/static_text.c \
 	src/nameserver/publish/virtual.c \
 	src/nameserver/publish/virtual.h \
-	src/nameserver/publish/withhold.c
+	src/nameserver/publish/withhold.c \
+	src/nameserver/publish/zone_names.c
 
 noinst_LIBRARIES += libpublish_io.a
 libpublish_io_a_SOURCES = \

@@ -1,15 +1,13 @@
 /* Applies the configuration to the published DNS data. A reload takes the cheapest of three paths:
  *
  * - If the inputs of the snapshot are unchanged (reload_key.c), it stays.
- * - If the domains are unchanged, a new snapshot gets new static names and shares the nodes of the registered names.
+ * - If the domains are unchanged, a new snapshot shares the nodes of the registered names.
  * - Otherwise the nodes of all registered names are created again.
  *
  * A new snapshot is complete before it is swapped in. */
 #include "nameserver/publish/private.h"
 
 #include <string.h>
-
-#include "dns/reverse.h"
 
 /* Stores the two options that a reload may change in a snapshot that workers are reading. */
 static void set_options(struct snapshot *snap, const struct answer_options *options)
@@ -39,11 +37,13 @@ static void fill_snapshot(struct publisher *p, const struct publish_options *o, 
     CSTR_COPY(snap->txt_meta, cstr_or_empty(o->answer.txt_meta));
     set_options(snap, &o->answer);
 
+    const struct snapshot *old = publisher_snapshot(p);
+    if (old != NULL)
+        table_reserve(&snap->table, &old->table);
+    pub_zones_share(p, snap);
+
     for (size_t i = 0; i < o->n_domains; i++) {
         struct snapshot_domain *d = &snap->domains[i];
-        d->apex = o->domains[i].apex;
-        char text[DNS_NAME_TEXT_MAX];
-        d->is_reverse = reverse_is_zone(dns_name_text_undotted(d->apex.wire, text));
         d->has_parent = !has_private_tld(&d->apex);
         d->failover = (struct failover_list){.ttl_s = o->ttl_s, .apex_len = d->apex.len};
         memcpy(d->failover.clusters, o->failover, sizeof(o->failover));
@@ -55,10 +55,6 @@ static void fill_snapshot(struct publisher *p, const struct publish_options *o, 
 
     if (o->regions.n > 0)
         snap->regions = regions_new(&o->regions);
-
-    const struct snapshot *old = publisher_snapshot(p);
-    if (old != NULL)
-        table_reserve(&snap->table, &old->table);
     pub_static_build(p, snap, o);
 }
 
@@ -108,9 +104,14 @@ static void share_node(void *arg, struct answer_node *node)
 
 /* Adds the nodes of registered names from `old` to `snap`, and marks the names that the new zone files may affect. The
  * static names are already in the table, so they come first in a lookup even before the flush. */
-static void share_nodes(struct publisher *p, const struct snapshot *old, struct snapshot *snap)
+static void share_nodes(struct publisher *p, const struct snapshot *old, struct snapshot *snap,
+                        const struct zone_names *old_names)
 {
     struct sharing s = {.p = p, .snap = snap};
+    if (old_names != p->zone_names) {
+        pub_zones_each_overlap(p, old_names, mark_overlapped, &s);
+        pub_zones_each_overlap(p, p->zone_names, mark_overlapped, &s);
+    }
     table_each(&snap->table, mark_overlapped, &s);
     table_each(&old->table, share_node, &s);
     for (size_t d = 0; d < snap->n_domains; d++) {
@@ -156,15 +157,17 @@ static void switch_regions(struct publisher *p, struct snapshot *snap)
 
 /* ── snapshots ── */
 
-/* Builds a snapshot and swaps it in. */
-static void replace_snapshot(struct publisher *p, const struct publish_options *o)
+/* Builds a snapshot with the zone files' `names`, and swaps it in. */
+static void replace_snapshot(struct publisher *p, const struct publish_options *o, struct zone_names *names)
 {
+    struct zone_names *old_names = p->zone_names;
+    p->zone_names = names;
     struct snapshot *old = publisher_snapshot(p);
     struct snapshot *snap = snapshot_new(o->n_domains, o->n_clusters);
     fill_snapshot(p, o, snap);
     bool is_shared = old != NULL && has_same_domains(old, snap);
     if (is_shared)
-        share_nodes(p, old, snap);
+        share_nodes(p, old, snap, old_names);
     else
         create_nodes(p, snap);
     switch_regions(p, snap);
@@ -176,6 +179,8 @@ static void replace_snapshot(struct publisher *p, const struct publish_options *
     p->zone_version++;
     if (old != NULL)
         snapshot_retire(p->db, old, is_shared);
+    if (old_names != names)
+        zone_names_discard(p, old_names);
 }
 
 /* Returns true if the current snapshot was built from the options that `key` serialises. */
@@ -190,14 +195,22 @@ static bool is_current_key(const struct publisher *p, const struct buf *key)
  * true. Otherwise updates only the snapshot's RA and CHAOS options. */
 static bool update_snapshot(struct publisher *p, const struct publish_options *o)
 {
+    struct zone_names *names = o->zone_names;
+    if (pub_zones_are_current(p, o)) {
+        zone_names_discard(p, names);
+        names = p->zone_names;
+    } else if (names == NULL) {
+        names = zone_names_new(p, o->domains, o->n_domains);
+    }
+
     struct buf key = {0};
     pub_reload_key_write(&key, o);
-    if (is_current_key(p, &key)) {
+    if (names == p->zone_names && is_current_key(p, &key)) {
         set_options(publisher_snapshot(p), &o->answer);
         buf_fini(&key);
         return false;
     }
-    replace_snapshot(p, o);
+    replace_snapshot(p, o, names);
     pub_virtuals_fini(&p->virtuals);
     pub_virtuals_init(&p->virtuals, o);
     buf_fini(&p->reload_key);

@@ -55,6 +55,11 @@ static uint64_t name_hash(const struct publisher *p, const struct pub_name *head
     return hash_text(label, p->key ^ (uintptr_t)head ^ kind);
 }
 
+uint64_t pub_service_hash(const struct publisher *p, const char *label)
+{
+    return name_hash(p, NULL, NAME_SERVICE, label);
+}
+
 struct pub_name *pub_name_find(const struct publisher *p, const struct pub_name *head, enum member_name_kind kind,
                                const char *label)
 {

@@ -79,6 +79,8 @@ struct publisher {
     const struct node_list *nodes; /* From publish_nodes, like own_addresses; NULL on a standalone server. */
     const struct buf *own_addresses;
     const struct zone *zones[CONFIG_LIST_MAX]; /* From publish_domain.zone, by the number of the domain. */
+    struct zone_names *zone_names;             /* Built from `zones`. */
+    struct zone_names *obsolete;               /* A list of those that have yet to be retired. */
     struct map names;
     struct list dirty;
     struct list background;       /* Names that only a reload has outdated. Each flush publishes some of them. */
@@ -138,6 +140,7 @@ struct pub_name *pub_name_find(const struct publisher *p, const struct pub_name 
  * name of its service, or NULL for NAME_SERVICE. */
 struct pub_name *pub_name_find_or_create(struct publisher *p, struct pub_name *head, enum member_name_kind kind,
                                          const char *label);
+uint64_t pub_service_hash(const struct publisher *p, const char *label); /* That of a service in p->names. */
 /* Returns the name of a service, which it creates and links to the service if necessary. */
 struct pub_name *pub_service_ensure_name(struct publisher *p, struct service *s);
 /* Queues a name for the next flush, unless it is already queued for it. It leaves the background queue if it is
@@ -280,7 +283,19 @@ void pub_virtuals_fini(struct pub_virtuals *t);
 /* Appends the domain to a spelling of config_virtual.name. Returns false if the result is too long. */
 bool pub_virtual_name(const char *labels, const struct snapshot_domain *d, struct dns_name *out);
 
-/* static.c: adds zone file, apex and virtual names to a new snapshot. */
+/* zone_names.c: the names of the zone files. */
+/* Returns true if p->zone_names has the domains and records of the options. */
+bool pub_zones_are_current(const struct publisher *p, const struct publish_options *o);
+/* Gives a new snapshot the local domains and the names of p->zone_names. */
+void pub_zones_share(struct publisher *p, struct snapshot *snap);
+/* Calls `each` for at least the nodes whose names belong to a registered service. */
+void pub_zones_each_overlap(const struct publisher *p, const struct zone_names *names,
+                            void (*each)(void *arg, struct answer_node *n), void *arg);
+void pub_zones_retire_some(struct publisher *p); /* Continues with p->obsolete, for about a millisecond. */
+
+/* static.c: adds the names below the apexes of the zone files to an empty snapshot, which has only their domains. */
+void pub_static_build_zones(struct answer_db *db, struct snapshot *snap, const struct publish_domain *domains);
+/* Adds the apexes, the virtual names and the hosts to a new snapshot. */
 void pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o);
 
 /* failed.c: called when a service leaves the registry. Forgets any earlier failure, and remembers this one for a day if
@@ -295,8 +310,7 @@ void pub_serial_update(struct publisher *p, uint64_t mono_ms);
  * `has_changed` says that the reload has changed the zone. */
 void pub_serial_configure(struct publisher *p, const struct loop_time *clock, bool has_changed);
 
-/* reload_key.c: serialises all options that a snapshot is built from. If the bytes are unchanged, a reload can keep the
- * snapshot. */
+/* reload_key.c: serialises the options that a snapshot is built from, apart from the domains and their zones. */
 void pub_reload_key_write(struct buf *out, const struct publish_options *o);
 
 /* Returns the configured minimum TTL, raised to at least one second. */

@@ -60,6 +60,9 @@ void publisher_free(struct publisher *p)
     }
     retire_free_all(&p->replaced);
 
+    zone_names_discard(p, p->zone_names);
+    while (p->obsolete != NULL)
+        pub_zones_retire_some(p);
     pub_failed_expire(p, UINT64_MAX);
     while (p->db->withheld != NULL) {
         struct withheld_service *w = p->db->withheld;
@@ -221,6 +224,7 @@ int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
         pub_spillover_report(p);
     }
 
+    pub_zones_retire_some(p);
     pub_serial_update(p, mono_ms);
     rcu_flush(&db->rcu, &db->batch);
     return rc;
@@ -230,7 +234,7 @@ uint64_t publish_next_ms(const struct publisher *p)
 {
     if (p->stalled_since_ms != 0)
         return p->now_ms + STALL_CHECK_MS;
-    if (has_dirty(p))
+    if (has_dirty(p) || p->obsolete != NULL)
         return 0; /* At once. */
     return clock_earlier(pub_regions_next_ms(p), pub_spillover_next_ms(p));
 }

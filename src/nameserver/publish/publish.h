@@ -28,6 +28,7 @@ struct publish_domain {
 struct publish_options {
     const struct publish_domain *domains;
     size_t n_domains;
+    struct zone_names *zone_names; /* Built from `domains` in advance, or NULL. The publisher takes ownership. */
     uint32_t negative_ttl_s, ttl_min_s;
     uint32_t ttl_s;            /* TTL of synthesised apex records, from [dns] ttl. */
     const uint8_t (*ns_v4)[4]; /* Addresses of the synthesised name server ns.DOMAIN. */
@@ -51,8 +52,11 @@ struct publish_options {
 struct publisher *publisher_new(struct answer_db *db, struct registry *r);
 /* Frees the publisher. Call after the workers have stopped and before answer_db_free and registry_free. */
 void publisher_free(struct publisher *p);
-/* Applies domains, static records and options at startup or on reload. Costs O(static records), plus a pass over the
- * names if those changed. In a large registry, new policies and regions reach some names only in later flushes;
+/* Builds the names of the zone files, which takes most of the time of a reload. Any thread may call it. */
+struct zone_names *zone_names_new(const struct publisher *p, const struct publish_domain *domains, size_t n);
+void zone_names_discard(struct publisher *p, struct zone_names *names); /* Later flushes free it. Accepts NULL. */
+/* Applies domains, static records and options at startup or on reload. Costs a pass over the names if any of them
+ * changed. In a large registry, new policies and regions reach some names only in later flushes;
  * publish_is_catching_up returns true until then. */
 void publish_configure(struct publisher *p, const struct publish_options *o, uint64_t now_ms);
 /* Returns true while names that a reload has outdated are still waiting to be published in the background. */

@@ -1,10 +1,7 @@
 /* Builds a comparison key that shows whether a configuration reload must rebuild the snapshot of published DNS data.
- * The key serialises the domains, their zone file records, the addresses and TTLs of synthesised records, the minimum
- * TTL, and the region and failover options. Variable-length fields have a length prefix, so equal keys imply equal
- * inputs. Line numbers are omitted, but record order is included because responses preserve it.
- *
- * The key is not hashed, because a collision would keep outdated records in service. It takes about as much memory as
- * the zone's records. */
+ * The key serialises the addresses and TTLs of synthesised records, the minimum TTL, and the region and failover
+ * options. Variable-length fields have a length prefix, so equal keys imply equal inputs. The key is not hashed,
+ * because a collision would keep outdated records in service. */
 #include <string.h>
 
 #include "nameserver/publish/private.h"
@@ -27,25 +24,6 @@ static void put_text(struct buf *out, const char *text)
     if (text == NULL)
         text = "";
     put_bytes(out, text, strlen(text));
-}
-
-static void put_rrset(struct buf *out, const struct zone_rrset *set)
-{
-    put_bytes(out, set->owner.wire, set->owner.len);
-    put_u32(out, set->type);
-    put_u32(out, set->ttl);
-    put_u32(out, (uint32_t)set->n);
-    for (size_t i = 0; i < set->n; i++)
-        put_bytes(out, set->rdata[i].wire, set->rdata[i].len);
-}
-
-static void put_domain(struct buf *out, const struct publish_domain *d)
-{
-    size_t n = d->zone != NULL ? d->zone->n : 0;
-    put_bytes(out, d->apex.wire, d->apex.len);
-    put_u32(out, (uint32_t)n);
-    for (size_t i = 0; i < n; i++)
-        put_rrset(out, &d->zone->rrsets[i]);
 }
 
 static void put_regions(struct buf *out, const struct regions_options *o)
@@ -92,7 +70,4 @@ void pub_reload_key_write(struct buf *out, const struct publish_options *o)
     put_bytes(out, o->own_subdomain.wire, o->own_subdomain.len);
     put_regions(out, &o->regions);
     put_virtuals(out, o);
-    put_u32(out, (uint32_t)o->n_domains);
-    for (size_t d = 0; d < o->n_domains; d++)
-        put_domain(out, &o->domains[d]);
 }

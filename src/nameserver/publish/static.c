@@ -7,12 +7,10 @@
  * A name without an address, CNAME, NS or DNAME record is only a supplement (see struct snapshot). */
 #include "nameserver/publish/private.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/array.h"
 #include "base/must.h"
-#include "base/xalloc.h"
 #include "dns/wire.h"
 
 #define SOA_REFRESH_S 3600
@@ -20,7 +18,8 @@
 #define SOA_EXPIRE_S  86400
 
 struct builder {
-    struct publisher *p;
+    struct answer_db *db;
+    struct template_source *source;
     struct snapshot *snap;
     struct snapshot_domain *domain;
     const struct publish_options *o;
@@ -50,12 +49,12 @@ static bool is_rotated(uint16_t type)
     return type == DNS_A || type == DNS_AAAA || type == DNS_NS;
 }
 
-/* Adds a record to the RRset that was last started in the publisher's template source. */
+/* Adds a record to the RRset that was last started in the template source. */
 static void add_rr(struct builder *b, const void *rdata, size_t len)
 {
-    struct template_rr *rr = template_source_begin_rr(&b->p->source);
-    buf_append(&b->p->source.bytes, rdata, len);
-    template_source_end_rr(&b->p->source, rr);
+    struct template_rr *rr = template_source_begin_rr(b->source);
+    buf_append(&b->source->bytes, rdata, len);
+    template_source_end_rr(b->source, rr);
 }
 
 /* An inner "*" label counts too, because it makes an empty non-terminal wildcard (RFC 4592 section 2.1.3). */
@@ -70,7 +69,7 @@ static bool has_wildcard_label(const struct dns_name *name)
 /* Adds an RRset of the zone file to the current name, and records whether the domain has cuts or wildcards. */
 static void add_set(struct builder *b, const struct zone_rrset *set)
 {
-    struct template_set_source *source = template_source_begin_set(&b->p->source, set->type, set->ttl);
+    struct template_set_source *source = template_source_begin_set(b->source, set->type, set->ttl);
     source->order = is_rotated(set->type) ? ORDER_ROTATE : ORDER_FIXED;
     source->target_at = target_offset(set->type);
     for (size_t i = 0; i < set->n; i++)
@@ -89,8 +88,8 @@ static void add_set(struct builder *b, const struct zone_rrset *set)
 /* Publishes the RRsets that were added since the source was reset. Returns the name's node. */
 static struct answer_node *publish_name(struct builder *b, const struct dns_name *name)
 {
-    const struct node_state state = {.tmpl = template_new(&b->p->source), .role = NODE_PLAIN};
-    return snapshot_publish(b->p->db, b->snap, &b->domain->apex, name, 0, &state);
+    const struct node_state state = {.tmpl = template_new(b->source), .role = NODE_PLAIN};
+    return snapshot_publish(b->db, b->snap, &b->domain->apex, name, 0, &state);
 }
 
 /* ── zone apex ── */
@@ -128,7 +127,7 @@ static void synthesise_soa(struct builder *b, const struct zone_rrset *ns)
     write_soa_numbers(&w, b->o);
     size_t len = (size_t)(w.at - rdata);
     /* The TTL of the SOA record limits negative caching (RFC 2308 section 5), so it must not follow [dns] ttl. */
-    template_source_begin_set(&b->p->source, DNS_SOA, b->o->negative_ttl_s);
+    template_source_begin_set(b->source, DNS_SOA, b->o->negative_ttl_s);
     add_rr(b, rdata, len);
     snapshot_soa_set(b->domain, rdata, len, b->o->negative_ttl_s);
 }
@@ -146,7 +145,7 @@ static void use_zone_soa(struct builder *b, const struct zone_rrset *soa)
 /* Adds a default NS record, which points to ns.DOMAIN. */
 static void synthesise_ns(struct builder *b)
 {
-    struct template_set_source *set = template_source_begin_set(&b->p->source, DNS_NS, b->o->ttl_s);
+    struct template_set_source *set = template_source_begin_set(b->source, DNS_NS, b->o->ttl_s);
     set->target_at = target_offset(DNS_NS);
     add_rr(b, b->ns.wire, b->ns.len);
 }
@@ -169,17 +168,23 @@ static void add_addresses(struct builder *b, uint16_t type, const void *addresse
 {
     if (n == 0)
         return;
-    struct template_set_source *set = template_source_begin_set(&b->p->source, type, b->o->ttl_s);
+    struct template_set_source *set = template_source_begin_set(b->source, type, b->o->ttl_s);
     set->order = ORDER_ROTATE;
     for (size_t i = 0; i < n; i++)
         add_rr(b, (const uint8_t *)addresses + i * len, len);
+}
+
+static bool is_published(const struct builder *b, const struct dns_name *name)
+{
+    const struct answer_node *node = snapshot_get(b->db, b->snap, name, 0);
+    return node != NULL && node->is_published;
 }
 
 /* Publishes ns.DOMAIN with the server's addresses. */
 static void publish_ns_name(struct builder *b)
 {
     const struct publish_options *o = b->o;
-    template_source_reset(&b->p->source);
+    template_source_reset(b->source);
     add_addresses(b, DNS_A, o->ns_v4, o->n_ns_v4, sizeof(o->ns_v4[0]));
     add_addresses(b, DNS_AAAA, o->ns_v6, o->n_ns_v6, sizeof(o->ns_v6[0]));
     publish_name(b, &b->ns)->is_added = true;
@@ -195,7 +200,7 @@ static void add_virtual_set(struct builder *b, const struct config_service *s, c
         if (v->at.is_v6 != is_v6 || strcmp(v->tag, tag) != 0)
             continue;
         if (set == NULL)
-            set = template_source_begin_set(&b->p->source, is_v6 ? DNS_AAAA : DNS_A, s->policy.ttl_s);
+            set = template_source_begin_set(b->source, is_v6 ? DNS_AAAA : DNS_A, s->policy.ttl_s);
         set->order = ORDER_ROTATE;
         add_rr(b, v->at.address, is_v6 ? 16 : 4);
     }
@@ -208,10 +213,9 @@ static void publish_virtual_name(struct builder *b, const struct config_service 
     struct dns_name name;
     if (!pub_virtual_name(labels, b->domain, &name) || snapshot_is_remote(b->snap, name.wire, name.len))
         return;
-    const struct answer_node *node = snapshot_get(b->p->db, b->snap, &name, 0);
-    if (node != NULL && node->is_published)
+    if (is_published(b, &name))
         return;
-    template_source_reset(&b->p->source);
+    template_source_reset(b->source);
     add_virtual_set(b, s, tag, false);
     add_virtual_set(b, s, tag, true);
     publish_name(b, &name)->is_added = true;
@@ -246,85 +250,64 @@ static bool has_owner(const struct zone_rrset *set, const struct dns_name *lower
     return dns_name_is_equal(&owner, lower_case);
 }
 
-static int by_owner(const void *a, const void *b)
-{
-    struct dns_name x = lower_case_owner(*(const struct zone_rrset *const *)a);
-    struct dns_name y = lower_case_owner(*(const struct zone_rrset *const *)b);
-    if (x.len != y.len)
-        return x.len - y.len;
-    return memcmp(x.wire, y.wire, x.len);
-}
-
 /* Returns true if the RRset makes its owner a name of the zone file alone. PTR is the address of a reverse name. */
 static bool takes_name(const struct builder *b, const struct zone_rrset *set)
 {
     return zone_type_hides_service(set->type) || (b->domain->is_reverse && set->type == DNS_PTR);
 }
 
-/* Publishes every owner name except the apex, which publish_apex handles. `sets` must be sorted by owner. */
-static void publish_owners(struct builder *b, const struct zone_rrset *const *sets, size_t n)
+/* Publishes every owner name of the zone file except the apex, which publish_apex handles. */
+static void publish_owners(struct builder *b)
 {
-    size_t i = 0;
-    while (i < n) {
-        struct dns_name owner = lower_case_owner(sets[i]);
-        template_source_reset(&b->p->source);
+    for (size_t i = 0; i < b->zone->n;) {
+        const struct zone_rrset *sets = b->zone->rrsets;
+        struct dns_name owner = lower_case_owner(&sets[i]);
+        template_source_reset(b->source);
         bool is_taken = false;
-        for (; i < n && has_owner(sets[i], &owner); i++) {
-            add_set(b, sets[i]);
-            is_taken |= takes_name(b, sets[i]);
+        for (; i < b->zone->n && has_owner(&sets[i], &owner); i++) {
+            add_set(b, &sets[i]);
+            is_taken |= takes_name(b, &sets[i]);
         }
         if (dns_name_is_equal(&owner, &b->domain->apex))
             continue;
         if (is_taken)
             publish_name(b, &owner);
         else /* It leaves its other types to a service, a host or a name that the server adds. */
-            snapshot_add_supplement(b->p->db, b->snap, &b->domain->apex, &owner, template_new(&b->p->source));
+            snapshot_add_supplement(b->db, b->snap, &b->domain->apex, &owner, template_new(b->source));
     }
 }
 
-/* Publishes all names of the zone file, if any, except the apex. */
-static void publish_below_apex(struct builder *b)
+void pub_static_build_zones(struct answer_db *db, struct snapshot *snap, const struct publish_domain *domains)
 {
-    if (b->zone == NULL || b->zone->n == 0)
-        return;
-    const struct zone_rrset **sets = xmalloc(b->zone->n * sizeof(const struct zone_rrset *));
-    for (size_t i = 0; i < b->zone->n; i++)
-        sets[i] = &b->zone->rrsets[i];
-    qsort(sets, b->zone->n, sizeof(sets[0]), by_owner);
-    publish_owners(b, sets, b->zone->n);
-    free(sets);
+    struct template_source source;
+    template_source_init(&source);
+    for (size_t d = 0; d < snap->n_domains; d++) {
+        struct builder b = {db, &source, snap, &snap->domains[d], .zone = domains[d].zone};
+        if (b.zone != NULL)
+            publish_owners(&b);
+    }
+    template_source_fini(&source);
 }
 
 /* Publishes the apex with its records from the zone file, and a default SOA and NS if the file lacks them. */
 static void publish_apex(struct builder *b)
 {
-    template_source_reset(&b->p->source);
-    for (size_t i = 0; b->zone != NULL && i < b->zone->n; i++)
-        if (has_owner(&b->zone->rrsets[i], &b->domain->apex))
-            add_set(b, &b->zone->rrsets[i]);
+    template_source_reset(b->source);
+    for (size_t i = 0; b->zone != NULL && i < b->zone->n && has_owner(&b->zone->rrsets[i], &b->domain->apex); i++)
+        add_set(b, &b->zone->rrsets[i]); /* They come first. */
     complete_apex(b);
     publish_name(b, &b->domain->apex);
 }
 
-static bool zone_takes_name(const struct zone *z, const struct dns_name *name)
-{
-    for (size_t i = 0; z != NULL && i < z->n; i++)
-        if (zone_type_hides_service(z->rrsets[i].type) && has_owner(&z->rrsets[i], name))
-            return true;
-    return false;
-}
-
-/* Publishes the static names of a domain, including ns.DOMAIN if the zone file has neither apex NS records nor an
- * address for it. */
+/* Publishes the apex, and ns.DOMAIN if the zone file has neither apex NS records nor an address for it. */
 static void publish_domain(struct builder *b)
 {
     b->ns = b->domain->apex;
     must(dns_name_prepend(&b->ns, "ns", 2) == 0); /* The apex has at most CONFIG_DOMAIN_MAX bytes. */
-    bool needs_ns_name = find_at_apex(b, DNS_NS) == NULL && !zone_takes_name(b->zone, &b->ns);
+    bool needs_ns_name = find_at_apex(b, DNS_NS) == NULL && !is_published(b, &b->ns);
     if (needs_ns_name)
         publish_ns_name(b);
     publish_apex(b);
-    publish_below_apex(b);
 }
 
 /* Builds the SOA for reverse names as in RFC 6303 section 3, but with shorter timers: hosts can appear at any time. */
@@ -346,7 +329,7 @@ void pub_static_build(struct publisher *p, struct snapshot *snap, const struct p
 {
     add_reverse_soa(snap, o);
     for (size_t d = 0; d < snap->n_domains; d++) {
-        struct builder b = {.p = p, .snap = snap, .domain = &snap->domains[d], .o = o, .zone = o->domains[d].zone};
+        struct builder b = {p->db, &p->source, snap, &snap->domains[d], o, .zone = o->domains[d].zone};
         publish_domain(&b);
         if (!b.domain->is_reverse)
             publish_virtual_names(&b);

@@ -143,8 +143,8 @@ void reads_check_all(struct server *s)
 {
     server_login(s, ADMIN_SECRET, "127.0.0.1");
     reads_check_bystander(s);
-    for (size_t i = 0; i < s->zones.n_domains; i++)
-        query_domain(s, &s->zones.domains[i].apex);
+    for (size_t i = 0; i < s->zones->n_domains; i++)
+        query_domain(s, &s->zones->domains[i].apex);
     query_name(s, "", "1.0.0.10", "in-addr.arpa");
     read_listings(s);
 }

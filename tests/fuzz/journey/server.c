@@ -130,8 +130,7 @@ static void configure_registry(struct server *s, const struct config *c, const s
     must(registry_configure(s->registry, s->options, &c->dns.policy, sections, c->n_services, s->time->now_ms, &x) ==
          0);
     core_effects(s->core, &x, s->time);
-    const char *const *reserved = (const char *const *)zones->reserved;
-    registry_reserve(s->registry, reserved, zones->n_reserved, &x);
+    registry_reserve(s->registry, &zones->reserved, &x);
     core_effects(s->core, &x, s->time);
     effects_fini(&x);
     free(sections);
@@ -156,22 +155,22 @@ static void configure_publisher(struct server *s, const struct config *c, const 
 static void apply_config(struct server *s, const char *text)
 {
     struct config *config = NULL;
-    struct zones zones;
+    struct zones *zones;
     struct err e;
     struct ini_file *shared = read_shared(s);
     int rc = parse_config(text, shared, &config, &e);
     shared_free(shared);
     if (rc == 0)
-        rc = zones_load(config, &zones, &e);
+        rc = zones_load(config, s->zones, &zones, &e);
     if (rc != 0) {
         print_comment("rejected", e.text);
         config_free(config);
         return;
     }
-    configure_registry(s, config, &zones);
-    configure_publisher(s, config, &zones);
+    configure_registry(s, config, zones);
+    configure_publisher(s, config, zones);
     config_free(s->config);
-    zones_fini(&s->zones);
+    zones_unref(s->zones);
     s->config = config;
     s->zones = zones;
 }
@@ -359,7 +358,7 @@ void server_free(struct server *s)
     server_close_sqlite(s);
     access_tokens_free(s->tokens);
     access_tokens_free(s->admin_token);
-    zones_fini(&s->zones);
+    zones_unref(s->zones);
     config_free(s->config);
     buf_fini(&s->shared_text);
     free(s);

@@ -35,7 +35,7 @@ struct server {
     const struct loop_time *time;
 
     struct config *config;
-    struct zones zones;
+    struct zones *zones;
     struct access_tokens *admin_token; /* NULL if the server is open */
     struct access_tokens *tokens;      /* that and the stored ones */
     const char *secret;                /* of the client */

@@ -174,7 +174,10 @@ void dns_fixture_policy(struct dns_fixture *s, const struct service_policy *defa
 
 void dns_fixture_reserve(struct dns_fixture *s, const char *const *names, size_t n)
 {
-    registry_reserve(s->registry, names, n, &s->effects);
+    reserved_fini(&s->reserved);
+    for (size_t i = 0; i < n; i++)
+        reserved_add(&s->reserved, names[i]);
+    registry_reserve(s->registry, &s->reserved, &s->effects);
     apply_and_commit(s);
 }
 
@@ -260,6 +263,7 @@ void dns_fixture_fini(struct dns_fixture *s)
     publisher_free(s->publisher);
     answer_db_free(s->answer_db);
     registry_free(s->registry);
+    reserved_fini(&s->reserved);
     effects_fini(&s->effects);
     for (size_t i = 0; i < DNS_FIXTURE_DOMAINS; i++)
         zone_free(s->zones[i]);

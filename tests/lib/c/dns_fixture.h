@@ -13,6 +13,7 @@
 #define TESTS_LIB_C_DNS_FIXTURE_H
 
 #include "nameserver/answer/answer.h"
+#include "model/registry/reserved.h"
 #include "nameserver/publish/publish.h"
 #include "model/registry/registry.h"
 
@@ -50,6 +51,7 @@ struct test_instance {
 };
 
 struct dns_fixture {
+    struct reserved_names reserved;
     struct answer_db *answer_db;
     struct registry *registry;
     struct publisher *publisher;

@@ -492,7 +492,10 @@ static void do_options(struct registry_fixture *w, const struct words *a)
 
 static void do_reserve(struct registry_fixture *w, const struct words *a)
 {
-    registry_reserve(w->registry, (const char *const *)a->at + 1, a->n - 1, &w->effects);
+    reserved_fini(&w->reserved);
+    for (size_t i = 1; i < a->n; i++)
+        reserved_add(&w->reserved, a->at[i]);
+    registry_reserve(w->registry, &w->reserved, &w->effects);
     script_flush_effects(w);
 }
 
@@ -618,6 +621,7 @@ void registry_fixture_init(struct registry_fixture *w)
 void registry_fixture_fini(struct registry_fixture *w)
 {
     registry_free(w->registry);
+    reserved_fini(&w->reserved);
     effects_fini(&w->effects);
     buf_fini(&w->out);
     free(w->ops);

@@ -45,6 +45,7 @@
 
 #include "base/buf.h"
 #include "model/registry/registry.h"
+#include "model/registry/reserved.h"
 
 #define REGISTRY_FIXTURE_SECTIONS 8
 #define REGISTRY_FIXTURE_OWNERS   4
@@ -57,6 +58,7 @@ struct fake_store_op {
 };
 
 struct registry_fixture {
+    struct reserved_names reserved;
     struct registry *registry;
     struct registry_options options;
     struct actor actor; /* storage for script_actor */

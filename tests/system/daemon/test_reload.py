@@ -2,6 +2,7 @@
 
 import os
 import signal
+import subprocess
 import tempfile
 
 import dns.rcode
@@ -214,3 +215,78 @@ def test_registrations_watches_and_connections_survive(site):
     wait_until(lambda: (listener.get_message(timeout=1) or {}).get("type") == "message",
                what="the subscription still receives changes")
     assert sorted(s.query_records("all.web.service.local")) == ["10.0.0.1", "10.0.0.2"]
+
+
+def reload_and_wait(s):
+    return subprocess.Popen([s.program, "--reload", str(s.pid)], stderr=subprocess.PIPE, text=True)
+
+
+def reload_error(s):
+    return reload_and_wait(s).communicate(timeout=TIMEOUT_S)[1]
+
+
+def test_no_change_of_a_zone_is_missed(server):
+    files = {"one/zone": "a A 192.0.2.1\n$INCLUDE sub/outer\n", "one/sub/outer": "$INCLUDE inner\n",
+             "one/sub/inner": "b A 192.0.2.1\n", "two": "a A 192.0.2.5\n$INCLUDE sub/outer\n"}
+    config = "[dns]\nzone_file = {directory}/one/zone\n"
+    s = server(files=files, config=config)
+
+    def records_after_reload():
+        assert reload_error(s) == ""
+        return s.query_records(s.name("a")) + s.query_records(s.name("b"))
+
+    def edit_unseen(name, old, new):
+        before = os.stat(s.path(name))
+        s.write(name, files[name].replace(old, new))
+        os.utime(s.path(name), ns=(before.st_atime_ns, before.st_mtime_ns))
+
+    assert records_after_reload() == ["192.0.2.1", "192.0.2.1"]
+    edit_unseen("one/zone", "2.1", "2.2")
+    assert records_after_reload() == ["192.0.2.2", "192.0.2.1"]
+    edit_unseen("one/sub/inner", "2.1", "2.3")
+    assert records_after_reload() == ["192.0.2.2", "192.0.2.3"]
+    s.write("one/inner", "b A 192.0.2.4\n")  # The directory of the main file is searched first.
+    assert records_after_reload() == ["192.0.2.2", "192.0.2.4"]
+    os.symlink(s.path("two"), s.path("link"))
+    os.replace(s.path("link"), s.path("one/zone"))
+    assert records_after_reload() == ["192.0.2.5", "192.0.2.4"]
+    s.write("rollcalld.conf", config.format(directory=s.directory) + "ttl = 9\n")
+    assert records_after_reload() and ttl(s, s.name("a")) == 9
+    os.remove(s.path("one/sub/outer"))
+    assert "cannot include" in reload_error(s)
+
+
+def test_a_host_leaves_no_trace_at_a_name_of_the_zone(site):
+    s, name = site.s, "h1.node.service.local"
+    site.write_zone('h1.node TXT "rack 1"\n')
+    site.reload()
+    s.register_host("h1", "10.0.0.1")
+    for negative_ttl in 7, 8:  # Each makes a new snapshot, with the same zone.
+        assert s.query_records(name) == ["10.0.0.1"] and s.query_records(name, "TXT") == ['"rack 1"']
+        site.set("dns", negative_ttl=negative_ttl)
+        site.reload()
+    s.call("DEREGISTER", "agent", "h1")
+    wait_until(lambda: s.query_records(name) == [])
+    site.set("dns", negative_ttl=9)
+    site.reload()
+    assert s.query_records(name) == [] and s.query_records(name, "TXT") == ['"rack 1"']
+
+
+def test_the_server_works_during_a_slow_reload_and_loads_again_for_a_later_request(server):
+    s = server(config="[dns]\nttl = 2\n")
+    path = s.path("rollcalld.conf")
+    os.remove(path)
+    os.mkfifo(path)
+    s.signal(signal.SIGHUP)
+    with open(path, "w", encoding="utf-8") as slow:  # This waits until the server reads it.
+        s.call("REGISTER", "web", "10.0.0.1", 80)
+        assert ttl(s, s.name("web")) == 2
+        os.remove(path)
+        s.write("rollcalld.conf", "[dns]\nttl = 4\n")
+        request = reload_and_wait(s)
+        wait_until(lambda: any("reload/" in line and f"/{s.pid}" in line and " 03 " in line
+                               for line in open("/proc/net/unix", encoding="utf-8")))
+        s.call("PING")
+        slow.write("[dns]\nttl = invalid\n")
+    assert request.communicate(timeout=TIMEOUT_S)[1] == "" and ttl(s, s.name("web")) == 4
+    assert "event=reload_failed" in s.log()

@@ -665,7 +665,7 @@ int services_check(const struct config *c, const struct zones *names, void (*rep
     v.deps.n_workers = MAX(c->server.workers, 1);
     init_set(&v);
     v.deps.registry = registry_new(&c->registry.options, &c->dns.policy, 0, 0, 0);
-    registry_reserve(v.deps.registry, (const char *const *)names->reserved, names->n_reserved, &v.effects);
+    registry_reserve(v.deps.registry, &names->reserved, &v.effects);
     log_set_level(LOG_LEVEL_WARN); /* suppress the info messages about valid files */
     begin_scan(&v, true, false);
     stop(&v);

@@ -59,7 +59,7 @@ struct answer_node *snapshot_get(const struct answer_db *db, const struct snapsh
 /* Removes the node and then its ancestors, as long as they are unpublished and childless. */
 static void node_drop(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex, struct answer_node *n)
 {
-    while (n != NULL && n->n_children == 0 && !n->is_published) {
+    while (n != NULL && n->n_children == 0 && !n->is_published && !n->is_of_zone) {
         struct dns_name name = {.len = n->len};
         uint8_t n_loose = n->n_loose;
         memcpy(name.wire, n->name, n->len);
@@ -121,6 +121,13 @@ struct answer_node *snapshot_publish(struct answer_db *db, struct snapshot *snap
                                      const struct dns_name *name, uint8_t n_loose, const struct node_state *state)
 {
     struct answer_node *n = node_ensure(db, snap, apex, name, n_loose, state);
+    if (n->is_of_zone) { /* Other snapshots have this empty non-terminal too. */
+        must(!n->is_published);
+        const struct answer_node *shared = n;
+        n = memcpy(xmalloc(sizeof(*n) + n->len), shared, sizeof(*n) + n->len);
+        n->is_of_zone = false;
+        table_replace(&snap->table, shared, n);
+    }
     n->is_published = true;
     node_set(n, state);
     return n;
@@ -186,15 +193,18 @@ bool snapshot_has_static(const struct answer_db *db, const struct snapshot *snap
 
 /* ── snapshot replacement ── */
 
-/* Queues a static node and its template to be freed after an RCU grace period. Ignores registered names. */
-static void retire_static(void *batch, struct answer_node *n)
+void snapshot_retire_static(void *batch, struct answer_node *n)
 {
     struct response_template *tmpl = atomic_load_explicit(&n->tmpl, memory_order_relaxed);
-    if (!node_is_static(n))
-        return;
     if (tmpl != NULL)
         retire(batch, &tmpl->retired);
     retire(batch, &n->retired);
+}
+
+static void retire_static(void *batch, struct answer_node *n)
+{
+    if (node_is_static(n))
+        snapshot_retire_static(batch, n);
 }
 
 /* Queues a node to be freed after an RCU grace period, together with its template if it is static. */
@@ -203,7 +213,7 @@ static void retire_any(void *batch, struct answer_node *n)
     if (!node_is_static(n))
         retire(batch, &n->retired);
     else
-        retire_static(batch, n);
+        snapshot_retire_static(batch, n);
 }
 
 void snapshot_retire(struct answer_db *db, struct snapshot *snap, bool is_shared)
@@ -213,8 +223,6 @@ void snapshot_retire(struct answer_db *db, struct snapshot *snap, bool is_shared
     else
         table_each(&snap->table, retire_any, &db->batch);
     table_retire(&snap->table, &db->batch);
-    table_each(&snap->supplements, retire_static, &db->batch);
-    table_retire(&snap->supplements, &db->batch);
     regions_unref(snap->regions, &db->batch);
     retire(&db->batch, &snap->retired);
 }

@@ -45,7 +45,8 @@ struct snapshot {
     struct retired retired;
     struct table table;
     /* The records of static names that hide no registered name, such as TXT and MX. Each RRset replaces only that of
-     * its own type. In `table`, such a name is an empty non-terminal, unless a host or the server adds an address. */
+     * its own type. In `table`, such a name is an empty non-terminal, unless a host or the server adds an address.
+     * A visible snapshot borrows them from the names of the zone files. */
     struct table supplements;
     uint64_t stamp;                       /* A random number, which invalidates the workers' cached templates. */
     uint32_t ttl_floor_s;                 /* Minimum TTL of service records; at least 1. */
@@ -160,8 +161,10 @@ const struct response_template *snapshot_get_supplement(const struct answer_db *
  * retired, together with the ancestors that existed only for it. The caller retires its template. */
 void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
                         struct answer_node *node);
-/* Retires the snapshot and its static names. Also retires the nodes of registered names, unless another snapshot
- * shares them. */
+/* Queues a static node and its template in the struct retire_batch. */
+void snapshot_retire_static(void *batch, struct answer_node *n);
+/* Retires the snapshot and its static names, but not those of the zone files. Also retires the nodes of registered
+ * names, unless another snapshot shares them. */
 void snapshot_retire(struct answer_db *db, struct snapshot *snap, bool is_shared);
 /* Returns the node with exactly this lower-case name and n_loose, or NULL. That is the length of the labels below the
  * domain for a registered name, and 0 for a static name. */

@@ -15,6 +15,7 @@
 
 #define SLOT_EMPTY     UINT64_C(0)
 #define SLOT_TOMBSTONE UINT64_C(1)
+#define SLOT_OF_ZONE   UINT64_C(2) /* Lets table_each skip the node without a cache miss. */
 #define POINTER_MASK   ((UINT64_C(1) << 48) - 1)
 #define SHARD_SHIFT    58 /* The top bits of a hash select one of TABLE_SHARDS. */
 #define SLOTS_MIN      16
@@ -32,7 +33,7 @@ static uint64_t fingerprint(uint64_t hash)
 
 static struct answer_node *slot_node(uint64_t slot)
 {
-    return (struct answer_node *)(uintptr_t)(slot & POINTER_MASK);
+    return (struct answer_node *)(uintptr_t)(slot & POINTER_MASK & ~SLOT_OF_ZONE);
 }
 
 static uint64_t load64(const uint8_t *p)
@@ -156,6 +157,13 @@ struct answer_node *table_get(const struct table *t, uint64_t hash, const struct
     return NULL;
 }
 
+static uint64_t slot_for(const struct answer_node *n)
+{
+    uint64_t pointer = (uint64_t)(uintptr_t)n;
+    must((pointer & ~POINTER_MASK) == 0);
+    return fingerprint(n->hash) | pointer | (n->is_of_zone ? SLOT_OF_ZONE : 0);
+}
+
 /* Stores the node in a free slot, which must exist. Returns true if the slot was empty rather than a tombstone. */
 static bool slots_put(struct table_slots *s, struct answer_node *n)
 {
@@ -163,9 +171,7 @@ static bool slots_put(struct table_slots *s, struct answer_node *n)
     while (atomic_load_explicit(&s->slots[i], memory_order_relaxed) > SLOT_TOMBSTONE)
         i = (i + 1) & s->mask;
     bool was_empty = atomic_load_explicit(&s->slots[i], memory_order_relaxed) == SLOT_EMPTY;
-    uint64_t pointer = (uint64_t)(uintptr_t)n;
-    must((pointer & ~POINTER_MASK) == 0);
-    atomic_store_explicit(&s->slots[i], fingerprint(n->hash) | pointer, memory_order_release);
+    atomic_store_explicit(&s->slots[i], slot_for(n), memory_order_release);
     return was_empty;
 }
 
@@ -223,34 +229,51 @@ void table_insert(struct table *t, struct answer_node *n, struct retire_batch *b
     shard->n_live++;
 }
 
-void table_remove(struct table *t, struct answer_node *n)
+/* Returns the slot of a node that is in the table. */
+static _Atomic uint64_t *slot_of(struct table *t, const struct answer_node *n)
 {
-    struct table_shard *shard = &t->shards[n->hash >> SHARD_SHIFT];
-    struct table_slots *s = atomic_load_explicit(&shard->slots, memory_order_relaxed);
+    struct table_slots *s = atomic_load_explicit(&shard_of(t, n->hash)->slots, memory_order_relaxed);
     for (uint32_t i = (uint32_t)n->hash & s->mask;; i = (i + 1) & s->mask) {
         uint64_t slot = atomic_load_explicit(&s->slots[i], memory_order_relaxed);
         must(slot != SLOT_EMPTY);
-        if (slot == SLOT_TOMBSTONE || slot_node(slot) != n)
-            continue;
-        atomic_store_explicit(&s->slots[i], SLOT_TOMBSTONE, memory_order_release);
-        shard->n_live--;
-        return;
+        if (slot_node(slot) == n)
+            return &s->slots[i];
+    }
+}
+
+void table_remove(struct table *t, struct answer_node *n)
+{
+    atomic_store_explicit(slot_of(t, n), SLOT_TOMBSTONE, memory_order_release);
+    t->shards[n->hash >> SHARD_SHIFT].n_live--;
+}
+
+void table_replace(struct table *t, const struct answer_node *old, struct answer_node *n)
+{
+    atomic_store_explicit(slot_of(t, old), slot_for(n), memory_order_release);
+}
+
+static bool is_visited(uint64_t slot)
+{
+    return ((slot > SLOT_TOMBSTONE) & ((slot & SLOT_OF_ZONE) == 0)) != 0; /* A branch would often be mispredicted. */
+}
+
+void table_each_in(const struct table *t, size_t shard, void (*each)(void *arg, struct answer_node *n), void *arg)
+{
+    struct table_slots *s = atomic_load_explicit(&t->shards[shard].slots, memory_order_relaxed);
+    for (uint32_t i = 0; s != NULL && i <= s->mask; i++) {
+        uint64_t slot = atomic_load_explicit(&s->slots[i], memory_order_relaxed);
+        uint64_t ahead = atomic_load_explicit(&s->slots[(i + 4 * GROW_AHEAD) & s->mask], memory_order_relaxed);
+        if (is_visited(ahead))
+            __builtin_prefetch(&slot_node(ahead)->n_loose);
+        if (is_visited(slot))
+            each(arg, slot_node(slot));
     }
 }
 
 void table_each(const struct table *t, void (*each)(void *arg, struct answer_node *n), void *arg)
 {
-    for (size_t k = 0; k < TABLE_SHARDS; k++) {
-        struct table_slots *s = atomic_load_explicit(&t->shards[k].slots, memory_order_relaxed);
-        for (uint32_t i = 0; s != NULL && i <= s->mask; i++) {
-            uint64_t slot = atomic_load_explicit(&s->slots[i], memory_order_relaxed);
-            uint64_t ahead = atomic_load_explicit(&s->slots[(i + 4 * GROW_AHEAD) & s->mask], memory_order_relaxed);
-            if (ahead > SLOT_TOMBSTONE)
-                __builtin_prefetch(&slot_node(ahead)->n_loose);
-            if (slot > SLOT_TOMBSTONE)
-                each(arg, slot_node(slot));
-        }
-    }
+    for (size_t k = 0; k < TABLE_SHARDS; k++)
+        table_each_in(t, k, each, arg);
 }
 
 void table_retire(struct table *t, struct retire_batch *batch)

@@ -35,10 +35,11 @@ struct answer_node {
     _Atomic(struct response_template *) tmpl; /* NULL for an empty non-terminal; &template_registered with `members`. */
     _Atomic(struct member_name *) members;    /* Valid after `tmpl` was read as &template_registered. */
     uint64_t hash;
-    uint32_t n_children : 29; /* This and the next three are for the control thread only. */
+    uint32_t n_children : 28; /* This and the next four are for the control thread only. */
     bool is_published : 1;    /* False for a node that exists only as an ancestor of other names. */
     bool is_host : 1;         /* The name or reverse name of a cluster node or another host. */
     bool is_added : 1;        /* ns.DOMAIN or a virtual name, which the server has added. */
+    bool is_of_zone : 1;      /* Snapshots share it with the zone files' names, which own it. */
     _Atomic bool may_deny;    /* No static name lies at or below the name, so on_empty may cause NXDOMAIN. */
     _Atomic uint8_t role;     /* Flags of enum node_role. */
     uint8_t n_loose, len;
@@ -109,9 +110,13 @@ void table_reserve(struct table *t, const struct table *like);
 void table_insert(struct table *t, struct answer_node *n, struct retire_batch *batch);
 /* Removes a node, which must be in the table. The caller retires the node. */
 void table_remove(struct table *t, struct answer_node *n);
+/* Puts a node with the same name in the place of `old`, in one store. */
+void table_replace(struct table *t, const struct answer_node *old, struct answer_node *n);
 /* Calls `each` for every node with this hash. Workers may call this. */
 void table_each_hash(const struct table *t, uint64_t hash, void (*each)(void *arg, struct answer_node *n), void *arg);
-/* Calls `each` for every node. */
+/* Calls `each` for every node of one of the TABLE_SHARDS, or of all. Skips those that had is_of_zone when they
+ * were inserted. */
+void table_each_in(const struct table *t, size_t shard, void (*each)(void *arg, struct answer_node *n), void *arg);
 void table_each(const struct table *t, void (*each)(void *arg, struct answer_node *n), void *arg);
 /* Retires the slot arrays, but not the nodes, to `batch`. */
 void table_retire(struct table *t, struct retire_batch *batch);

@@ -8,16 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/array.h"
 #include "base/log.h"
 #include "base/xalloc.h"
-
-/* Adds a copy of a name, which is relative to its domain, to those that services cannot have. */
-static void reserve(struct zones *n, const char *name)
-{
-    n->reserved = array_reserve(n->reserved, sizeof(*n->reserved), n->n_reserved, &n->cap_reserved, 16);
-    n->reserved[n->n_reserved++] = xstrdup(name);
-}
 
 /* Formats `owner` relative to the apex, without a trailing dot. The apex itself yields "". */
 static void relative_text(const struct dns_name *owner, const struct dns_name *apex, char out[DNS_NAME_TEXT_MAX])
@@ -37,7 +29,7 @@ static void reserve_zone(struct zones *n, const struct zone *z)
         relative_text(&z->rrsets[i].owner, &z->apex, text);
         if (text[0] == '\0' || !zone_type_hides_service(z->rrsets[i].type))
             continue;
-        reserve(n, text);
+        reserved_add(&n->reserved, text);
     }
 }
 
@@ -46,7 +38,7 @@ static void reserve_suffix(struct zones *n, const struct dns_name *apex)
 {
     char suffix[1 + DNS_NAME_TEXT_MAX] = ".";
     dns_name_text_undotted(apex->wire, suffix + 1);
-    reserve(n, suffix);
+    reserved_add(&n->reserved, suffix);
 }
 
 /* Returns true if the server adds the name ns.DOMAIN, because the zone, which may be NULL, has no NS records. */
@@ -55,8 +47,7 @@ static bool needs_default_ns(const struct zone *z, const struct dns_name *apex)
     return z == NULL || zone_find(z, apex, DNS_NS) == NULL;
 }
 
-/* Loads the zone file of domain i, if it has one, and reserves its static names. Adds the domain to `n`, and logs a
- * warning if the zone is signed or has records outside it. */
+/* Loads the zone file of domain i, if it has one, and reserves its static names. Adds the domain to `n`. */
 static int load_domain(const struct config *c, size_t i, struct zones *n, struct err *e)
 {
     struct dns_name apex = c->dns.domains[i];
@@ -66,17 +57,11 @@ static int load_domain(const struct config *c, size_t i, struct zones *n, struct
         int rc = zone_load(c->dns.zone_files[i], &apex, c->dns.policy.ttl_s, &n->zones[i], e);
         if (rc != 0)
             return rc;
-        if (zone_find(n->zones[i], &apex, DNS_RRSIG) != NULL)
-            log_event(LOG_LEVEL_WARN, "zone_served_unsigned", "file", c->dns.zone_files[i], "impact",
-                      "responses have no signatures; remove the zone's DS record or trust anchor", NULL);
-        if (n->zones[i]->n_skipped > 0)
-            log_event(LOG_LEVEL_WARN, "zone_records_skipped", "records", LOG_NUM(n->zones[i]->n_skipped), "reason",
-                      n->zones[i]->first_skipped.text, NULL);
         reserve_zone(n, n->zones[i]);
     }
 
     if (needs_default_ns(n->zones[i], &apex))
-        reserve(n, "ns");
+        reserved_add(&n->reserved, "ns");
     reserve_suffix(n, &apex);
 
     n->domains[i] = (struct publish_domain){.apex = apex, .zone = n->zones[i]};
@@ -139,32 +124,71 @@ static int load_clusters(const struct config *c, struct zones *n, struct err *e)
             return rc;
         char text[DNS_NAME_TEXT_MAX];
         relative_text(cluster, &n->domains[parent_domain(c, cluster, n)].apex, text);
-        reserve(n, text);
+        reserved_add(&n->reserved, text);
     }
     return 0;
 }
 
-int zones_load(const struct config *c, struct zones *out, struct err *e)
+static int load_all(const struct config *c, struct zones *n, struct err *e)
 {
-    memset(out, 0, sizeof(*out));
     for (size_t i = 0; i < c->dns.n_domains; i++) {
-        int rc = load_domain(c, i, out, e);
-        if (rc != 0) {
-            zones_fini(out);
+        int rc = load_domain(c, i, n, e);
+        if (rc != 0)
             return rc;
-        }
     }
-    int rc = load_clusters(c, out, e);
-    if (rc != 0)
-        zones_fini(out);
+    return load_clusters(c, n, e);
+}
+
+static bool is_current(const struct zones *n, const struct config *c)
+{
+    bool is_same = n != NULL && n->n_domains == c->dns.n_domains && n->n_clusters == c->n_clusters;
+    for (size_t i = 0; is_same && i < n->n_clusters; i++)
+        is_same = dns_name_is_equal(&n->clusters[i], c->clusters[i]);
+    for (size_t i = 0; is_same && i < n->n_domains; i++) {
+        struct dns_name apex = c->dns.domains[i];
+        dns_name_fold_exact(&apex);
+        const char *path = c->dns.zone_files[i];
+        if (path != NULL && n->zones[i] != NULL)
+            is_same = zone_file_is_current(n->zones[i], path, &apex, c->dns.policy.ttl_s);
+        else
+            is_same = path == NULL && n->zones[i] == NULL && dns_name_is_equal(&apex, &n->domains[i].apex);
+    }
+    return is_same;
+}
+
+static void log_warnings(const struct zone *z, const char *path)
+{
+    if (z == NULL)
+        return;
+    if (zone_find(z, &z->apex, DNS_RRSIG) != NULL)
+        log_event(LOG_LEVEL_WARN, "zone_served_unsigned", "file", path, "impact",
+                  "responses have no signatures; remove the zone's DS record or trust anchor", NULL);
+    if (z->n_skipped > 0)
+        log_event(LOG_LEVEL_WARN, "zone_records_skipped", "records", LOG_NUM(z->n_skipped), "reason",
+                  z->first_skipped.text, NULL);
+}
+
+int zones_load(const struct config *c, struct zones *current, struct zones **out, struct err *e)
+{
+    struct zones *n = is_current(current, c) ? current : xcalloc(1, sizeof(*n));
+    n->refs++;
+    int rc = n != current ? load_all(c, n, e) : 0;
+    for (size_t i = 0; i < n->n_domains; i++)
+        log_warnings(n->zones[i], c->dns.zone_files[i]);
+    if (rc == 0)
+        *out = n;
+    else
+        zones_unref(n);
     return rc;
 }
 
-void zones_fini(struct zones *n)
+void zones_unref(struct zones *n)
 {
+    if (n == NULL || --n->refs > 0)
+        return;
     for (size_t i = 0; i < CONFIG_LIST_MAX; i++)
         zone_free(n->zones[i]);
-    array_free_texts(n->reserved, n->n_reserved);
+    reserved_fini(&n->reserved);
     free(n->clusters);
-    memset(n, 0, sizeof(*n));
+    free(n);
 }

@@ -476,8 +476,10 @@ static int setup_tokens(void **state)
                                                                        "viewer " SECRET("viewer") " read=*\n";
     const struct access_sources sources = {.path = "tokens", .text = text, .len = strlen(text)};
     protocol_fixture_init(&f, NULL);
-    int rc = access_tokens_new(&sources, &f.tokens, NULL);
-    access_track_usage(f.tokens, NULL);
+    struct access_tokens *configured;
+    int rc = access_tokens_new(&sources, &configured, NULL);
+    f.tokens = access_tokens_merge(configured, f.registry, FALLBACK_NOTHING);
+    access_tokens_free(configured);
     f.server.tokens = f.tokens;
     protocol_reconnect(&f);
     f.client.access.is_local = false;

@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "base/array.h"
+#include "base/rng.h"
 #include "model/access/access.h"
 #include "model/registry/setting/value.h"
 #include "tests/lib/c/heap.h"
@@ -179,6 +180,21 @@ static void oldest_revocation_gives_way_at_the_limit(void **state)
     assert_true(registry_token(f.registry, "t1")->is_revoked);
 }
 
+static void a_secret_is_used_once_while_its_token_is_stored(void **state)
+{
+    assert_int_equal(request(TOKEN_CREATE, "a", "one", 10), 0);
+    assert_int_equal(request(TOKEN_CREATE, "b", "one", 10), ERR_BADARG);
+    assert_int_equal(request(TOKEN_REPLACE, "a", "two", 10), 0);
+    assert_int_equal(request(TOKEN_REPLACE, "a", "three", 10), 0);
+    assert_int_equal(request(TOKEN_REVOKE, "a", NULL, 10), 0);
+    static const char *const used[] = {"one", "two", "three"};
+    for (size_t i = 0; i < ARRAY_LEN(used); i++) {
+        assert_int_equal(request(TOKEN_CREATE, "a", used[i], 10), ERR_BADARG);
+        assert_int_equal(request(TOKEN_CREATE, "b", used[i], 10), ERR_BADARG);
+    }
+    assert_int_equal(request(TOKEN_CREATE, "b", "four", 10), 0);
+}
+
 static const char *name_of(const struct access_tokens *t, const char *secret)
 {
     struct access_client c = {.address = "192.0.2.1"};
@@ -210,6 +226,73 @@ static void set_combines_valid_stored_and_configured_tokens(void **state)
     access_tokens_free(t);
 }
 
+/* Gives `t` a random token file and fallback. Returns a new set with the same sources. */
+static struct access_tokens *configure_at_random(struct access_tokens *t, struct rng *rng)
+{
+    struct buf file = {0};
+    struct access_tokens *configured = NULL;
+    for (unsigned i = 0; i < 4; i++)
+        if (rng_u64(rng) % 2 == 0)
+            buf_printf(&file, "n%u secret-%u %s\n", (unsigned)(rng_u64(rng) % 4), i,
+                       rng_u64(rng) % 2 == 0 ? "admin" : "read=db");
+    const struct access_sources from = {"f",
+                                        buf_cstr(&file),
+                                        file.len,
+                                        rng_u64(rng) % 2 == 0 ? "secret-0" : NULL,
+                                        rng_u64(rng) % 2 == 0 ? "read=web" : NULL,
+                                        false};
+    assert_true(file.len == 0 || access_tokens_new(&from, &configured, NULL) == 0);
+    enum access_fallback fallback = rng_u64(rng) % 2 == 0 ? FALLBACK_STATUS : FALLBACK_NOTHING;
+    access_tokens_configure(t, configured, fallback);
+    struct access_tokens *fresh = access_tokens_merge(configured, f.registry, fallback);
+    access_tokens_free(configured);
+    buf_fini(&file);
+    return fresh;
+}
+
+static void describe(const struct access_tokens *t, unsigned n_secrets, struct buf *out)
+{
+    struct configured_token listed;
+    char text[32] = "";
+    for (size_t cursor = 0; access_next_configured(t, &cursor, &listed);)
+        buf_printf(out, "%s %s %s\n", listed.name, listed.source, listed.rights);
+    for (unsigned i = 0; i <= n_secrets; i++) {
+        struct access_client c = {.address = "192.0.2.1"};
+        access_login(&c, t, text);
+        buf_printf(out, "%s: %s %d%d%d%d", text, access_name(&c), access_allows(&c, RIGHT_ANY, NULL),
+                   access_allows(&c, RIGHT_READ, "web"), access_allows(&c, RIGHT_READ, "db"),
+                   access_allows(&c, RIGHT_WRITE, "web"));
+        snprintf(text, sizeof(text), "n%u", i);
+        buf_printf(out, " %d\n", access_usage(t, text) != NULL);
+        snprintf(text, sizeof(text), "secret-%u", i);
+    }
+}
+
+static void an_updated_set_equals_a_new_one(void **state)
+{
+    enum { ROUNDS = 200 };
+    struct rng rng = {.state = 1};
+    struct access_tokens *t = access_tokens_merge(NULL, f.registry, FALLBACK_NOTHING);
+    for (unsigned round = 0; round < ROUNDS; round++) {
+        char name[16], secret[32];
+        struct buf updated = {0}, expected = {0};
+        snprintf(name, sizeof(name), "n%u", (unsigned)(rng_u64(&rng) % 6));
+        snprintf(secret, sizeof(secret), "secret-%u", round);
+        bool is_revocation = round > 4 && rng_u64(&rng) % 3 == 0;
+        request(is_revocation ? TOKEN_REVOKE : TOKEN_REPLACE, name, is_revocation ? NULL : secret, 10);
+        access_tokens_update(t, f.registry, name);
+        struct access_tokens *fresh = configure_at_random(t, &rng);
+        access_tokens_free_ended(t);
+        describe(t, round + 6, &updated);
+        describe(fresh, round + 6, &expected);
+        assert_string_equal(buf_cstr(&updated), buf_cstr(&expected));
+        access_tokens_free(fresh);
+        buf_fini(&updated);
+        buf_fini(&expected);
+    }
+    access_tokens_free(t);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -219,6 +302,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(request_fails_if_another_changes_the_token_first, setup, teardown),
         cmocka_unit_test_setup_teardown(oldest_revocation_gives_way_at_the_limit, setup, teardown),
         cmocka_unit_test_setup_teardown(set_combines_valid_stored_and_configured_tokens, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_secret_is_used_once_while_its_token_is_stored, setup, teardown),
+        cmocka_unit_test_setup_teardown(an_updated_set_equals_a_new_one, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

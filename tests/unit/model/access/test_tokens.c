@@ -12,6 +12,7 @@
 #include "model/access/access.h"
 #include "model/access/usage.h"
 #include "tests/lib/c/heap.h"
+#include "tests/lib/c/registry_fixture.h"
 
 static int parse(const char *text, struct access_tokens **out, struct err *e)
 {
@@ -249,6 +250,17 @@ static const char *uses_of(const struct access_tokens *t, const char *name)
     return text;
 }
 
+/* Returns a merged set with these configured tokens, which it frees. */
+static struct access_tokens *merged(struct access_tokens *configured)
+{
+    struct registry_fixture f;
+    registry_fixture_init(&f);
+    struct access_tokens *t = access_tokens_merge(configured, f.registry, FALLBACK_NOTHING);
+    registry_fixture_fini(&f);
+    access_tokens_free(configured);
+    return t;
+}
+
 static void usage_belongs_to_the_name_and_survives_a_reload(void **state)
 {
     static const char file[] = "a aaaaaaaa admin\na bbbbbbbb admin\nb cccccccc admin";
@@ -256,7 +268,7 @@ static void usage_belongs_to_the_name_and_survives_a_reload(void **state)
     struct access_tokens *old, *t;
     long n_live = heap_live();
     assert_int_equal(access_tokens_new(&from, &old, NULL), 0);
-    access_track_usage(old, NULL);
+    old = merged(old);
     request(old, "aaaaaaaa", 1, 10);
     request(old, "aaaaaaaa", 2, 20);
     request(old, "bbbbbbbb", 1, 30);
@@ -267,8 +279,10 @@ static void usage_belongs_to_the_name_and_survives_a_reload(void **state)
     assert_string_equal(uses_of(old, "anonymous"), "untracked");
 
     assert_int_equal(parse("a dddddddd admin\nc cccccccc admin", &t, NULL), 0);
-    access_track_usage(t, old);
-    access_tokens_free(old);
+    access_tokens_configure(old, t, FALLBACK_NOTHING);
+    access_tokens_free(t);
+    t = old;
+    access_tokens_free_ended(t);
     assert_string_equal(uses_of(t, "a"), "fd00::2=20 fd00::1=30 ");
     assert_string_equal(uses_of(t, "b"), "untracked");
     assert_string_equal(uses_of(t, "c"), "");
@@ -281,7 +295,7 @@ static void new_address_replaces_the_longest_idle_one_at_the_limit(void **state)
 {
     struct access_tokens *t;
     assert_int_equal(parse("a aaaaaaaa admin", &t, NULL), 0);
-    access_track_usage(t, NULL);
+    t = merged(t);
     for (unsigned host = 1; host <= USAGE_ADDRESSES_MAX; host++)
         request(t, "aaaaaaaa", host, host);
     assert_string_equal(uses_of(t, "a"), "fd00::1=1 fd00::2=2 fd00::3=3 ");
@@ -297,7 +311,7 @@ static void address_is_forgotten_after_a_week_if_another_uses_the_token(void **s
 {
     struct access_tokens *t;
     assert_int_equal(parse("a aaaaaaaa admin\nb bbbbbbbb admin", &t, NULL), 0);
-    access_track_usage(t, NULL);
+    t = merged(t);
     request(t, "aaaaaaaa", 1, 10);
     request(t, "bbbbbbbb", 1, 10);
     request(t, "aaaaaaaa", 2, 604800000);

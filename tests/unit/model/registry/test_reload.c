@@ -76,7 +76,9 @@ static void test_reserve(void **state)
 {
     long live = heap_live();
     struct registry_fixture *f = setup();
-    registry_reserve(f->registry, reserved, 4, &f->effects);
+    for (size_t i = 0; i < 4; i++)
+        reserved_add(&f->reserved, reserved[i]);
+    registry_reserve(f->registry, &f->reserved, &f->effects);
     assert_true(registry_service(f->registry, "web")->is_hidden);
     assert_false(registry_service(f->registry, "db")->is_hidden);
     registry_fixture_fini(f);

@@ -1,0 +1,162 @@
+"""The cost of tokens, alerts, service files and zone files grows no faster than their number, and a reload leaves the
+work on large files to another thread. The tests count instructions with callgrind, so no result depends on time."""
+
+import glob
+import hashlib
+import json
+import os
+import re
+import subprocess
+
+import pytest
+
+from resp_client import RespClient
+from tools import Tool
+
+pytestmark = [pytest.mark.extended, pytest.mark.no_sanitizer]
+
+
+class Counter:
+    """Runs programs under callgrind. In a server, each ECHO ends one count of the control thread."""
+
+    def __init__(self, directory):
+        self.out = f"{directory}/count"
+        self.prefix = [Tool("valgrind").program, "-q", "--tool=callgrind", "--vgdb=no", "--separate-threads=yes",
+                       "--dump-before=command_echo", f"--callgrind-out-file={self.out}"]
+
+    def take(self):
+        """Returns the main thread's instructions in the only dump."""
+        [path] = glob.glob(self.out + "*-01")
+        with open(path, encoding="utf-8", errors="replace") as f:
+            total = int(re.search(r"^(?:summary|totals): (\d+)", f.read(), re.M)[1])
+        os.remove(path)
+        return total
+
+    def of_program(self, *command):
+        subprocess.run([*self.prefix, *command], check=True, capture_output=True)
+        return self.take()
+
+    def start(self, server, options=None, **kw):
+        s = server(through=self.prefix, options={"server.sandbox": "no", "server.workers": 1, **(options or {})}, **kw)
+        self.client = RespClient(s.unix_path)
+        return s
+
+    def of_server(self, action):
+        assert self.client.call("ECHO", "x") == "x"
+        self.take()
+        action()
+        assert self.client.call("ECHO", "x") == "x"
+        return self.take()
+
+
+@pytest.fixture
+def counter(tmp_path):
+    return Counter(tmp_path)
+
+
+def reload(s):
+    subprocess.run([s.program, "--reload", str(s.pid)], check=True)
+
+
+def call_all(client, commands):
+    for command in commands:
+        client.send(*command)
+    return [client.read() for _ in commands]
+
+
+def create_token(name):
+    return "TOKEN", "CREATE", name, hashlib.sha256(name.encode()).hexdigest(), "admin"
+
+
+def test_stored_tokens_add_nothing_to_a_change_or_a_reload(server, counter):
+    s = counter.start(server)
+    client = counter.client
+    assert client.call(*create_token("root-token")) == "OK" and client.call("AUTH", "root-token") == "OK"
+
+    def change(name):
+        for command in create_token(name), ("TOKEN", "GRANT", name, "read=web"), ("TOKEN", "REVOKE", name):
+            assert client.call(*command) == "OK"
+
+    def costs(name):
+        return counter.of_server(lambda: change(name)), counter.of_server(lambda: reload(s))
+
+    costs("warm-up")
+    few = costs("few")
+    assert set(call_all(client, [create_token(f"t{i}") for i in range(500)])) == {"OK"}
+    many = costs("many")
+    print(few, many)
+    assert many[0] < 1.5 * few[0] and many[1] < 1.5 * few[1]
+
+
+def token_file(directory, n):
+    path = directory / "tokens"
+    path.write_text("".join(f"t{i} secret-{i} admin\n" for i in range(n)))
+    path.chmod(0o600)
+    return f"access.tokens={path}"
+
+
+def service_file(directory, content):
+    (directory / "services").mkdir(exist_ok=True)
+    (directory / "services/a.json").write_text(json.dumps(content, indent=1))
+    return f"registry.services_dir={directory}/services"
+
+
+def top_level_checks(directory, n):
+    return service_file(directory, {
+        "services": [{"name": f"s{i}", "port": 0} for i in reversed(range(n))],
+        "checks": [{"id": "c", "service_id": f"s{i}", "ttl": "1h"} for i in range(n)]})
+
+
+def services_with_warnings(directory, n):
+    return service_file(directory, {"services": [{"name": f"s{i}", "port": 0, "token": "x"} for i in range(n)]})
+
+
+def assert_is_linear(cost, n):
+    """The differences leave out the start of the program, and the margin allows for sorting."""
+    least, once, twice = cost(1), cost(n), cost(2 * n)
+    print((twice - once) / (once - least))
+    assert twice - once < 1.15 * (once - least)
+
+
+@pytest.mark.parametrize("write", [token_file, top_level_checks, services_with_warnings])
+def test_a_file_loads_in_linear_time(counter, tmp_path, write):
+    command = os.environ["ROLLCALLD"], "--dev", "-t", "-o"
+    assert_is_linear(lambda n: counter.of_program(*command, write(tmp_path, n)), 400)
+
+
+def test_status_takes_linear_time_in_an_outage(server, counter):
+    def cost(n):
+        s = server()
+        with RespClient(s.unix_path) as client:
+            call_all(client, [("REGISTER", f"s{i}", "127.0.0.1", 0, "ID", "a", "CHECK", "ttl 1h") for i in range(n)])
+            for status in "PASSING", "CRITICAL":
+                call_all(client, [("REPORT", f"s{i}", "a", status) for i in range(n)])
+            assert len(client.call("ALERTS")) >= n
+        return counter.of_program(s.client, "-s", f"unix:{s.unix_path}", "status")
+
+    assert_is_linear(cost, 100)
+
+
+def test_a_reload_leaves_zone_records_to_another_thread(server, counter):
+    n = 2000
+
+    def zone(prefix, n):
+        return "".join(f"{prefix}{i} A 192.0.2.1\n" for i in range(n))
+
+    s = counter.start(server, files={"zone": zone("a", 1)}, options={"dns.zone_file": "{directory}/zone"})
+    reload(s)
+    base = counter.of_server(lambda: reload(s))
+    s.write("zone", zone("a", n))
+    reload(s)
+
+    def per_record(action):
+        return (counter.of_server(action) - base) / n
+
+    s.write("zone", zone("b", n))
+    changed = per_record(lambda: reload(s))
+    assert s.query_records(s.name("b7")) == ["192.0.2.1"]
+    unchanged = per_record(lambda: reload(s))
+    settings = s.write("shared.conf", "[dns]\nnegative_ttl = 7\n")
+    shared = per_record(lambda: s.cli("config", "apply", settings))
+    print(changed, unchanged, shared)
+    assert unchanged < 50 and changed < 3500 and shared < 3500
