@@ -80,7 +80,7 @@ struct affected_service {
 struct census {
     const struct alert_tracker *tracker;
     const struct service_list_options *listing;
-    struct buf found; /* a struct affected_service for each service */
+    struct buf found; /* a struct affected_service for each instance */
 };
 
 static uint32_t count_left(const struct census *census, const struct service *s)
@@ -97,15 +97,8 @@ static uint32_t count_left(const struct census *census, const struct service *s)
 static bool note_service(void *arg, const char *service, const struct instance_spec *spec)
 {
     struct census *census = arg;
-    const struct affected_service *all = (void *)census->found.data;
-    for (size_t k = 0; k < census->found.len / sizeof(*all); k++)
-        if (strcasecmp(all[k].name, service) == 0)
-            return false;
-    if (census->listing->is_wanted(census->listing->arg, service, spec)) {
-        const struct service *s = registry_service(census->tracker->registry, service);
-        const struct affected_service found = {s != NULL ? s->name : service, s != NULL ? count_left(census, s) : 0};
-        buf_append(&census->found, &found, sizeof(found));
-    }
+    if (census->listing->is_wanted(census->listing->arg, service, spec))
+        buf_append(&census->found, &(struct affected_service){.name = service}, sizeof(struct affected_service));
     return false;
 }
 
@@ -130,13 +123,33 @@ static int worst_first(const void *left, const void *right)
     return strcmp(a->name, b->name);
 }
 
+static int by_name(const void *left, const void *right)
+{
+    return strcasecmp(((const struct affected_service *)left)->name, ((const struct affected_service *)right)->name);
+}
+
+/* Leaves one of the `n` items for each service, the worst first. Returns their number. */
+static size_t rank_services(const struct census *census, struct affected_service *all, size_t n)
+{
+    size_t n_kept = 0;
+    qsort(all, n, sizeof(*all), by_name);
+    for (size_t i = 0; i < n; i++) {
+        if (n_kept > 0 && by_name(&all[n_kept - 1], &all[i]) == 0)
+            continue;
+        const struct service *s = registry_service(census->tracker->registry, all[i].name);
+        all[n_kept++] = s != NULL ? (struct affected_service){s->name, count_left(census, s)} : all[i];
+    }
+    qsort(all, n_kept, sizeof(*all), worst_first);
+    return n_kept;
+}
+
 /* Appends "; healthy instances left: db 0, web 2". */
 static void write_services(struct census *census, struct buf *out)
 {
     struct affected_service *all = (void *)census->found.data;
     size_t n = census->found.len / sizeof(*all), n_omitted = 0, end = out->len + census->listing->max_bytes;
     if (n > 0)
-        qsort(all, n, sizeof(*all), worst_first);
+        n = rank_services(census, all, n);
     for (size_t i = 0; i < n; i++)
         if (out->len < end)
             buf_printf(out, "%s%s %u", i > 0 ? ", " : "; healthy instances left: ", all[i].name, all[i].n_healthy);
