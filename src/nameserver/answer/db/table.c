@@ -15,7 +15,7 @@
 
 #define SLOT_EMPTY     UINT64_C(0)
 #define SLOT_TOMBSTONE UINT64_C(1)
-#define SLOT_OF_ZONE   UINT64_C(2) /* Lets table_each skip the node without a cache miss. */
+#define SLOT_OWN       UINT64_C(2) /* Set unless the node is_of_zone, so that table_each skips those cheaply. */
 #define POINTER_MASK   ((UINT64_C(1) << 48) - 1)
 #define SHARD_SHIFT    58 /* The top bits of a hash select one of TABLE_SHARDS. */
 #define SLOTS_MIN      16
@@ -33,7 +33,7 @@ static uint64_t fingerprint(uint64_t hash)
 
 static struct answer_node *slot_node(uint64_t slot)
 {
-    return (struct answer_node *)(uintptr_t)(slot & POINTER_MASK & ~SLOT_OF_ZONE);
+    return (struct answer_node *)(uintptr_t)(slot & POINTER_MASK & ~SLOT_OWN);
 }
 
 static uint64_t load64(const uint8_t *p)
@@ -161,7 +161,7 @@ static uint64_t slot_for(const struct answer_node *n)
 {
     uint64_t pointer = (uint64_t)(uintptr_t)n;
     must((pointer & ~POINTER_MASK) == 0);
-    return fingerprint(n->hash) | pointer | (n->is_of_zone ? SLOT_OF_ZONE : 0);
+    return fingerprint(n->hash) | pointer | (n->is_of_zone ? 0 : SLOT_OWN);
 }
 
 /* Stores the node in a free slot, which must exist. Returns true if the slot was empty rather than a tombstone. */
@@ -252,20 +252,15 @@ void table_replace(struct table *t, const struct answer_node *old, struct answer
     atomic_store_explicit(slot_of(t, old), slot_for(n), memory_order_release);
 }
 
-static bool is_visited(uint64_t slot)
-{
-    return ((slot > SLOT_TOMBSTONE) & ((slot & SLOT_OF_ZONE) == 0)) != 0; /* A branch would often be mispredicted. */
-}
-
 void table_each_in(const struct table *t, size_t shard, void (*each)(void *arg, struct answer_node *n), void *arg)
 {
     struct table_slots *s = atomic_load_explicit(&t->shards[shard].slots, memory_order_relaxed);
     for (uint32_t i = 0; s != NULL && i <= s->mask; i++) {
         uint64_t slot = atomic_load_explicit(&s->slots[i], memory_order_relaxed);
         uint64_t ahead = atomic_load_explicit(&s->slots[(i + 4 * GROW_AHEAD) & s->mask], memory_order_relaxed);
-        if (is_visited(ahead))
+        if ((ahead & SLOT_OWN) != 0)
             __builtin_prefetch(&slot_node(ahead)->n_loose);
-        if (is_visited(slot))
+        if ((slot & SLOT_OWN) != 0)
             each(arg, slot_node(slot));
     }
 }
