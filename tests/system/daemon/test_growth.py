@@ -84,7 +84,6 @@ def test_stored_tokens_add_nothing_to_a_change_or_a_reload(server, counter):
     few = costs("few")
     assert set(call_all(client, [create_token(f"t{i}") for i in range(500)])) == {"OK"}
     many = costs("many")
-    print(few, many)
     assert many[0] < 1.5 * few[0] and many[1] < 1.5 * few[1]
 
 
@@ -108,13 +107,13 @@ def top_level_checks(directory, n):
 
 
 def services_with_warnings(directory, n):
-    return service_file(directory, {"services": [{"name": f"s{i}", "port": 0, "token": "x"} for i in range(n)]})
+    check = {"alias_service": "other"}  # Each of these gets a warning.
+    return service_file(directory, {"services": [{"name": f"s{i}", "port": 0, "check": check} for i in range(n)]})
 
 
 def assert_is_linear(cost, n):
     """The differences leave out the start of the program, and the margin allows for sorting."""
     least, once, twice = cost(1), cost(n), cost(2 * n)
-    print((twice - once) / (once - least))
     assert twice - once < 1.15 * (once - least)
 
 
@@ -158,5 +157,4 @@ def test_a_reload_leaves_zone_records_to_another_thread(server, counter):
     unchanged = per_record(lambda: reload(s))
     settings = s.write("shared.conf", "[dns]\nnegative_ttl = 7\n")
     shared = per_record(lambda: s.cli("config", "apply", settings))
-    print(changed, unchanged, shared)
     assert unchanged < 50 and changed < 3500 and shared < 3500
