@@ -8,7 +8,7 @@
 static void *load(void *server)
 {
     struct server *s = server;
-    struct loader *l = &s->loader;
+    struct input_loader *l = &s->loader;
     struct zones *current = s->inputs->names;
     struct inputs *in;
     bool is_reload = l->purpose == LOAD_RELOAD;
@@ -24,7 +24,7 @@ static void *load(void *server)
 
 void loader_start(struct server *s, enum load_purpose purpose)
 {
-    struct loader *l = &s->loader;
+    struct input_loader *l = &s->loader;
     pthread_attr_t attributes;
     l->purpose = purpose;
     l->error = (struct err){.code = 0};
@@ -36,14 +36,14 @@ void loader_start(struct server *s, enum load_purpose purpose)
         load(s);
 }
 
-void loader_wait(struct loader *l)
+void loader_wait(struct input_loader *l)
 {
     if (l->has_thread)
         pthread_join(l->thread, NULL);
     l->has_thread = false;
 }
 
-struct inputs *loader_take(struct loader *l)
+struct inputs *loader_take(struct input_loader *l)
 {
     loader_wait(l);
     struct inputs *in = l->inputs;

@@ -16,7 +16,7 @@ enum load_purpose {
     LOAD_TRIAL, /* only finds out whether a start would succeed */
 };
 
-struct loader {
+struct input_loader {
     enum load_purpose purpose; /* that of the load whose result has not been taken */
     pthread_t thread;
     bool has_thread;
@@ -27,9 +27,9 @@ struct loader {
 
 /* Starts a load, whose end wakes the event loop. The purpose must be LOAD_NONE. */
 void loader_start(struct server *s, enum load_purpose purpose);
-void loader_wait(struct loader *l); /* Blocks until no thread is loading. */
+void loader_wait(struct input_loader *l); /* Blocks until no thread is loading. */
 /* Waits for the load, and returns its inputs, which the caller owns, or NULL. */
-struct inputs *loader_take(struct loader *l);
+struct inputs *loader_take(struct input_loader *l);
 /* Like inputs_free, also for inputs from the loader that were never applied. */
 void loader_discard(struct server *s, struct inputs *in);
 

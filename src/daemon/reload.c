@@ -131,7 +131,7 @@ static void finish_reload(struct server *s, struct inputs *next, struct err *e)
 
 void server_reload_advance(struct server *s)
 {
-    struct loader *l = &s->loader;
+    struct input_loader *l = &s->loader;
     if (l->is_done && l->purpose == LOAD_RELOAD)
         finish_reload(s, loader_take(l), &l->error);
     else if (l->is_done)

@@ -57,7 +57,7 @@ struct server {
     struct ev_signal on_term, on_int, on_hup, on_usr1, on_usr2;
     unsigned n_stop_signals;
     struct ev_io on_reload_request;
-    struct loader loader;
+    struct input_loader loader;
     bool is_reload_due;       /* A request awaits a load that begins after it. */
     int reload_client;        /* the connection of --reload that waits for its reply, or -1 */
     unsigned pending_reloads; /* accepted reloads that a module has not completed yet */
