@@ -178,7 +178,7 @@ static void on_setting(void *arg, const struct registry_setting *setting)
     if (setting->kind == SETTING_CONFIG)
         s->shared.may_differ = true; /* A reload must not run inside the core. */
     if (setting->kind == SETTING_TOKEN)
-        s->tokens.is_outdated = true;
+        buf_append(&s->tokens.changed, setting->key, strlen(setting->key) + 1);
     modules_setting(&s->modules, setting);
 }
 
@@ -220,6 +220,7 @@ static void on_iteration_end(void *arg)
 {
     struct server *s = arg;
     check_headroom(s);
+    server_reload_advance(s);
     modules_emit(&s->modules, MODULE_BEFORE_CORE);
     core_tick(s->core, s->time);
     if (server_shared_update(s))
@@ -257,8 +258,7 @@ static void on_stop_signal(struct ev_loop *loop, struct ev_signal *w, int events
 
 static void on_reload_signal(struct ev_loop *loop, struct ev_signal *w, int events)
 {
-    struct err e;
-    server_reload(w->data, &e);
+    server_reload(w->data);
 }
 
 /* ── startup ── */
@@ -699,6 +699,7 @@ static void ignore_signals(void)
 void server_stop(struct server *s)
 {
     ignore_signals();
+    loader_discard(s, loader_take(&s->loader));
     crashes_stop(s);
     old_process_stop(s);
     modules_stop(&s->modules);
@@ -725,6 +726,7 @@ void server_free(struct server *s)
 
     free(s->id);
     access_tokens_free(s->tokens.current);
+    buf_fini(&s->tokens.changed);
     server_store_free(s);
     server_shared_fini(s);
 
