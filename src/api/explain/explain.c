@@ -761,7 +761,7 @@ static void write_warnings(struct explanation *x, const struct dns_name *name)
 
     bool may_read = x->service != NULL || access_allows(x->context->client, RIGHT_READ, x->match.service_label);
     if (may_read && x->context->host_reports != NULL)
-        host_reports_each(x->context->host_reports, warn_of_skipped, x);
+        host_reports_each_skipping(x->context->host_reports, warn_of_skipped, x);
     writer_close_array(x->w);
 }
 

@@ -62,7 +62,8 @@ struct report_record {
     struct map_node node; /* The keyed hash stands for HOST/HOLDER. */
     struct list unsaved;
     struct saved_report saved;
-    char *skipped; /* or NULL */
+    char *skipped;        /* or NULL */
+    struct list skipping; /* linked unless that is NULL */
     char host[WORD_MAX + 1], holder[WORD_MAX + 1];
     bool is_in_store;
     uint64_t client_key;       /* of its host_client */
@@ -75,7 +76,7 @@ struct report_record {
 struct host_reports {
     struct host_reports_deps deps;
     struct map records;
-    struct list unsaved;
+    struct list unsaved, skipping;
     uint32_t n_by_token[TOKEN_SLOTS];
     size_t skipped_bytes;
     struct kv raised;  /* By subject, the hash of the record that has caused the alert, or 0. */
@@ -103,6 +104,7 @@ struct host_reports *host_reports_new(const struct host_reports_deps *deps)
     struct host_reports *all = xcalloc(1, sizeof(*all));
     all->deps = *deps;
     list_init(&all->unsaved);
+    list_init(&all->skipping);
     kv_init(&all->raised);
     kv_init(&all->awaited);
     return all;
@@ -154,6 +156,7 @@ static struct report_record *record_add(struct host_reports *all, const char *ho
     strcpy(h->host, host);
     strcpy(h->holder, holder);
     list_init(&h->unsaved);
+    list_init(&h->skipping);
     map_insert(&all->records, &h->node, record_hash(all, host, holder));
     (*token_count(all, h->saved.token))++;
     return h;
@@ -181,6 +184,9 @@ static bool record_set_skipped(struct host_reports *all, struct report_record *h
         return false;
     free(h->skipped);
     h->skipped = list != NULL ? xstrdup(list) : NULL;
+    list_remove(&h->skipping);
+    if (list != NULL)
+        list_push(&all->skipping, &h->skipping);
     return true;
 }
 
@@ -714,19 +720,29 @@ static bool is_listed(const struct host_reports *all, const struct report_record
            registry_name_holder(all->deps.registry, h->saved.name, h->saved.address, h->host) == NULL;
 }
 
+static void visit_record(const struct host_reports *all, const struct report_record *h, listed_host_fn *visit,
+                         void *arg)
+{
+    bool is_silent = is_saved_as_silent(all, h) && !has_renewed_instances(all, h);
+    if (!is_listed(all, h, is_silent))
+        return;
+    const struct saved_report *s = &h->saved;
+    const struct listed_host host = {.from = {s->token, h->host, h->holder},
+                                     .report = {s->name, s->address, s->version, is_silent ? LOOKUP_UNKNOWN : s->lookup,
+                                                s->has_invalid_file, is_silent ? NULL : h->skipped, s->addresses},
+                                     .name_holder = name_holder_of(all, h),
+                                     .silent_since_s = is_silent ? MAX(s->present_until_s, h->heard_s) : 0};
+    visit(arg, &host);
+}
+
 void host_reports_each(const struct host_reports *all, listed_host_fn *visit, void *arg)
 {
-    MAP_FOR_EACH (const struct report_record, h, &all->records, node) {
-        bool is_silent = is_saved_as_silent(all, h) && !has_renewed_instances(all, h);
-        if (!is_listed(all, h, is_silent))
-            continue;
-        const struct saved_report *s = &h->saved;
-        const struct listed_host host = {.from = {s->token, h->host, h->holder},
-                                         .report = {s->name, s->address, s->version,
-                                                    is_silent ? LOOKUP_UNKNOWN : s->lookup, s->has_invalid_file,
-                                                    is_silent ? NULL : h->skipped, s->addresses},
-                                         .name_holder = name_holder_of(all, h),
-                                         .silent_since_s = is_silent ? MAX(s->present_until_s, h->heard_s) : 0};
-        visit(arg, &host);
-    }
+    MAP_FOR_EACH (const struct report_record, h, &all->records, node)
+        visit_record(all, h, visit, arg);
+}
+
+void host_reports_each_skipping(const struct host_reports *all, listed_host_fn *visit, void *arg)
+{
+    LIST_FOR_EACH (const struct report_record, h, &all->skipping, skipping)
+        visit_record(all, h, visit, arg);
 }

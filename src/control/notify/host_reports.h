@@ -79,5 +79,7 @@ struct listed_host {
 typedef void listed_host_fn(void *arg, const struct listed_host *host);
 /* Calls `visit`, in no order, for each agent that has reported and is present, silent or drained. */
 void host_reports_each(const struct host_reports *all, listed_host_fn *visit, void *arg);
+/* The same, but only for those that have reported skipped containers. */
+void host_reports_each_skipping(const struct host_reports *all, listed_host_fn *visit, void *arg);
 
 #endif
