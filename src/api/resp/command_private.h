@@ -14,7 +14,7 @@ command_handler command_register, command_renew, command_heartbeat, command_dere
     command_override, command_host, command_agent;
 /* command_read.c */
 command_handler command_pick, command_resolve, command_list, command_regions, command_explain, command_nodes,
-    command_zone, command_virtual;
+    command_zone, command_virtual, command_find_instances;
 /* Takes ownership of the listing and writes its first part; the connection sends the rest. */
 enum command_outcome command_start_listing(struct command_call *call, struct listing *listing);
 /* command_watch.c */

@@ -152,12 +152,14 @@ enum command_outcome command_resolve(struct command_call *call)
 
 #define LISTING_FIRST_CHUNK 16384 /* bytes written immediately; the rest of a longer list is streamed */
 
-/* Returns true for LIST ... CONSISTENT, and for a command that writes a setting. The write is decided on the
+/* Returns true for CONSISTENT, and for a command that writes a setting. The write is decided on the
  * registry's contents, so it must see the writes of all nodes. */
 static bool needs_current_registry(const struct command *cmd, const struct command_call *call)
 {
     if (cmd->run == command_list)
         return command_is(&call->argv[call->argc - 1], "CONSISTENT");
+    if (cmd->run == command_find_instances)
+        return call->argc == 5;
     if (cmd->run == command_shared)
         return call->argc > 2;
     if (cmd->run == command_token)
@@ -209,6 +211,20 @@ enum command_outcome command_list(struct command_call *call)
     if (!command_check_readable(call, call->argv[1].text))
         return COMMAND_REPLIED;
     return command_start_listing(call, listing_of_instances(&context, call->argv[1].text));
+}
+
+/* FIND <name> <address> [<service> [CONSISTENT]]: lists the instances that match the name or the address. */
+enum command_outcome command_find_instances(struct command_call *call)
+{
+    const struct render_context context = command_context(call);
+    const char *service = call->argc > 3 ? call->argv[3].text : NULL;
+
+    if (call->argc == 5 && !command_is(&call->argv[4], "CONSISTENT"))
+        return command_bad_arg(call, 4, "CONSISTENT");
+    if (service != NULL && !command_check_readable(call, service))
+        return COMMAND_REPLIED;
+    struct listing *l = listing_of_matches(&context, service, call->argv[1].text, call->argv[2].text);
+    return l != NULL ? command_start_listing(call, l) : command_bad_arg(call, 2, "an address or an empty string");
 }
 
 /* ── REGIONS ── */

@@ -8,7 +8,9 @@
 #include <string.h>
 
 #include "api/resp/resp_backend.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
+#include "model/spec/match.h"
 #include "nameserver/publish/virtual.h"
 
 #define SKIPS_MAX 4096 /* steps without output per call of listing_pump */
@@ -31,6 +33,8 @@ struct listing {
     bool has_header;    /* the array length has been written */
     struct override_host host;
     char id_suffix[INSTANCE_ID_MAX + 1]; /* If not "", it selects the instances instead of `host`. */
+    char name[HOST_NAME_LEN_MAX + 1], address_text[ADDRESS_TEXT_MAX]; /* of FIND */
+    struct address address;
     struct event_cursor events;
     uint64_t override_cursor;
     size_t virtual_index;
@@ -108,6 +112,36 @@ static enum step step_agent(struct listing *l, struct writer *w)
         return STEP_SKIPPED;
     if (w != NULL)
         render_host_instance(w, &l->context, i);
+    return STEP_ITEM;
+}
+
+/* Like step_host, for FIND. */
+static enum step step_matches(struct listing *l, struct writer *w)
+{
+    const struct instance *i = registry_walk_instance(&l->cursor);
+
+    if (i == NULL)
+        return l->service[0] == '\0' && registry_walk_service(&l->cursor) != NULL ? STEP_SKIPPED : STEP_END;
+    const struct instance_spec *d = i->spec;
+    const struct address_set *resolved = d->has_host ? registry_addresses(l->context.registry, i) : NULL;
+    bool is_match = (l->address_text[0] != '\0' && match_address(d, resolved, &l->address)) ||
+                    match_id(l->name, d->id, attribute_text(d, ATTRIBUTE_STATED_ID),
+                             attribute_text(d, ATTRIBUTE_SOURCE)) != MATCH_NONE;
+    if (!is_match || !may_read(l, i->service->name))
+        return STEP_SKIPPED;
+    if (w != NULL)
+        render_host_instance(w, &l->context, i);
+    return STEP_ITEM;
+}
+
+/* Yields the instance that has the name as its ID. */
+static enum step step_id(struct listing *l, struct writer *w)
+{
+    const struct instance *i = registry_find(l->context.registry, l->service, l->name);
+
+    if (i == NULL)
+        return STEP_END;
+    render_host_instance(w, &l->context, i);
     return STEP_ITEM;
 }
 
@@ -216,6 +250,26 @@ struct listing *listing_of_agent(const struct render_context *context, const cha
         l->step = step_agent;
     strcpy(l->id_suffix, id_suffix);
     l->remaining = count_items(l);
+    return l;
+}
+
+struct listing *listing_of_matches(const struct render_context *context, const char *service, const char *name,
+                                   const char *address)
+{
+    struct service *s = service != NULL ? registry_service(context->registry, service) : NULL;
+    struct listing *l = listing_new(context, step_matches, s);
+
+    CSTR_COPY(l->name, name);
+    CSTR_COPY(l->address_text, address);
+    if (address[0] != '\0' && address_parse(l->address_text, &l->address, NULL) != 0) {
+        listing_free(l);
+        return NULL;
+    }
+    if (service != NULL)
+        label_fold(service, l->service);
+    if (s != NULL && address[0] == '\0' && registry_instance(s, l->name) != NULL)
+        l->step = step_id;
+    l->remaining = l->step == step_id ? 1 : count_items(l);
     return l;
 }
 
