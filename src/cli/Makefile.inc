@@ -99,6 +99,8 @@ libcli_a_SOURCES = \
 	src/cli/keepalive.h \
 	src/cli/loopback_check.c \
 	src/cli/loopback_check.h \
+	src/cli/connection.c \
+	src/cli/connection.h \
 	src/cli/coverage.c \
 	src/cli/coverage.h \
 	src/cli/disruption.c \
@@ -107,6 +109,8 @@ libcli_a_SOURCES = \
 	src/cli/overrides.h \
 	src/cli/owners.c \
 	src/cli/owners.h \
+	src/cli/packed.c \
+	src/cli/packed.h \
 	src/cli/probation.c \
 	src/cli/probation.h \
 	src/cli/rankings.c \

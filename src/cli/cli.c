@@ -6,12 +6,12 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "base/io/backoff.h"
 #include "cli/input/suggest.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
-#include "model/registry/store.h"
 #include "model/spec/spec.h"
+
+#define UNKNOWN_COMMAND "BADARG unknown command"
 
 const struct cli_command *cli_find_command(const char *name)
 {
@@ -34,7 +34,7 @@ static int check_reply(const char *request, struct reply *r)
 {
     if (r->type != REPLY_ERROR)
         return CLI_OK;
-    if (reply_is_error(r, "BADARG unknown command")) { /* The server's suggestion is for a mistyped one. */
+    if (reply_is_error(r, UNKNOWN_COMMAND)) { /* The server's suggestion is for a mistyped one. */
         reply_fini(r);
         return cli_fail(CLI_REFUSED, "the server is too old to know %s; upgrade the servers first", request);
     }
@@ -87,76 +87,19 @@ int cli_unexpected_reply(struct reply *r)
     return cli_fail(CLI_UNREACHABLE, "unexpected reply format; check that the client and server versions match");
 }
 
-/* Frees an UNAVAILABLE reply before the request is repeated, or moves it to `unconfirmed` if the write may yet take
- * effect. */
-static void set_aside(struct reply *refusal, struct reply *unconfirmed)
+static int request_whole(const struct cli *cli, const char *const *argv, size_t n, struct reply *out, struct err *e)
 {
-    if (strstr(refusal->text, STORE_UNCONFIRMED) == NULL) {
-        reply_fini(refusal);
-        return;
-    }
-    reply_fini(unconfirmed);
-    *unconfirmed = *refusal;
-}
-
-/* Connects and sends a request. After an I/O error or an UNAVAILABLE reply, repeats it at the next server, with at most
- * one attempt per configured server. Returns 0 with a reply, which may be an error reply, or an error of the client. */
-static int call_with_failover(struct client *c, const char *const *argv, size_t n, struct reply *out,
-                              struct reply *unconfirmed, struct err *e)
-{
-    for (size_t servers_left = client_server_count(c);; servers_left--) {
-        int rc = client_open(c, e);
-        if (rc != 0)
-            return rc;
-        rc = client_call(c, argv, n, out, e);
-        if (servers_left == 1)
-            return rc;
-        if (rc == ERR_IO)
-            continue; /* client_call has moved to the next server. */
-        if (rc != 0 || !reply_is_unavailable(out))
-            return rc;
-        set_aside(out, unconfirmed);
-        client_failover(c);
-    }
-}
-
-/* Like call_with_failover. With cli->retries, it starts over after a pause while the last server is unavailable. If it
- * gives up, an unconfirmed write takes the place of later errors, which may say that nothing has changed. */
-static int call_with_retries(struct cli *cli, struct client *c, const char *const *argv, size_t n, struct reply *out,
-                             struct err *e)
-{
-    struct backoff backoff = backoff_new();
-    struct reply unconfirmed = {.text = NULL};
-
-    int rc = call_with_failover(c, argv, n, out, &unconfirmed, e);
-    while (cli->retries && !backoff_is_exhausted(&backoff)) {
-        if (rc != 0 || !reply_is_unavailable(out))
-            break;
-        set_aside(out, &unconfirmed);
-        client_failover(c);
-        backoff_sleep(&backoff);
-        rc = call_with_failover(c, argv, n, out, &unconfirmed, e);
-    }
-
-    bool has_given_up = rc != 0 || reply_is_unavailable(out);
-    if (!has_given_up || unconfirmed.text == NULL) {
-        reply_fini(&unconfirmed);
-        return rc;
-    }
-    if (rc == 0)
-        reply_fini(out);
-    *out = unconfirmed;
-    return 0;
+    struct pager p;
+    connection_call(cli, argv, n, PAGER_WHOLE, &p);
+    *out = reply_take(&p.first);
+    *e = p.error;
+    return connection_finish(cli, &p);
 }
 
 int cli_request_unchecked(struct cli *cli, const char *const *argv, size_t n, struct reply *out)
 {
-    struct client c;
-    struct err e = {.code = 0};
-    client_init(&c, &cli->client);
-    int rc = call_with_retries(cli, &c, argv, n, out, &e);
-    client_close(&c);
-    return rc != 0 ? cli_fail_err(&e) : CLI_OK;
+    struct err e;
+    return request_whole(cli, argv, n, out, &e) != 0 ? cli_fail_err(&e) : CLI_OK;
 }
 
 int cli_check(const char *command, enum reply_type type, struct reply *r)
@@ -185,8 +128,42 @@ int cli_ask(const struct client_options *options, const char *const *argv, size_
 
 void cli_fetch_optional(const struct cli *cli, const char *command, const char *service, struct reply *out)
 {
+    struct cli once = *cli;
     struct err e;
-    (void)cli_ask(&cli->client, (const char *const[]){command, service}, service != NULL ? 2 : 1, out, &e);
+    once.retries = false;
+    request_whole(&once, (const char *const[]){command, service}, service != NULL ? 2 : 1, out, &e);
+}
+
+/* ── long lists ── */
+
+void cli_list(const struct cli *cli, const char *const *argv, size_t n, struct pager *out)
+{
+    connection_call(cli, argv, n, CLI_SHORT_LIST, out);
+}
+
+void cli_list_service(const struct cli *cli, const char *service, bool is_consistent, struct pager *out)
+{
+    const char *argv[3] = {"LIST", service, "CONSISTENT"};
+    cli_list(cli, argv, is_consistent ? 3 : client_list_request(service, argv), out);
+}
+
+bool cli_find(const struct cli *cli, const char *service, const char *name, const char *address, bool is_consistent,
+              struct pager *out)
+{
+    const char *const argv[] = {"FIND", name, address, service, "CONSISTENT"};
+    cli_list(cli, argv, 3 + (service != NULL) + is_consistent, out);
+    if (!reply_is_error(&out->first, UNKNOWN_COMMAND))
+        return true;
+    connection_finish(cli, out);
+    cli_list_service(cli, service, is_consistent, out);
+    return false;
+}
+
+int cli_end_list(const struct cli *cli, const char *command, struct pager *p)
+{
+    int status = p->error.code != 0 ? cli_fail_err(&p->error) : cli_check(command, REPLY_LIST, &p->first);
+    connection_finish(cli, p);
+    return status;
 }
 
 bool cli_lists_label(const struct reply *map, const char *name, const char *label)
@@ -251,18 +228,13 @@ int cli_print_list(struct cli *cli, const char *const *argv, size_t n, const cha
     return cli_print(&out);
 }
 
-void cli_write_fields(const struct reply *list, const char *const *headers, const char *const *fields, struct buf *out)
+void cli_add_fields(struct screen_table *t, const struct reply *item, const char *const *fields)
 {
-    struct screen_table t;
-    screen_table_begin(&t, headers, screen_has_color());
-    for (size_t i = 0; i < list->n; i++) {
-        for (size_t column = 0; column < t.n_columns; column++) {
-            const struct reply *value = reply_field(&list->items[i], fields[column]);
-            if (value != NULL && value->type == REPLY_NUMBER)
-                screen_cell_number(&t, value->number);
-            else
-                screen_cell(&t, reply_text(value, "-"));
-        }
+    for (size_t column = 0; column < t->n_columns; column++) {
+        const struct reply *value = reply_field(item, fields[column]);
+        if (value != NULL && value->type == REPLY_NUMBER)
+            screen_cell_number(t, value->number);
+        else
+            screen_cell(t, reply_text(value, "-"));
     }
-    screen_table_end(&t, out);
 }

@@ -9,6 +9,7 @@
 #include "base/text/cstr.h"
 #include "base/text/host_port.h"
 #include "cli/input/service.h"
+#include "cli/packed.h"
 #include "client/cmdline/screen.h"
 #include "control/notify/host_reports.h"
 #include "platform/net/socket_address.h"
@@ -94,35 +95,41 @@ static int survey_address(struct survey *s, const char *address, bool may_be_sha
     return CLI_OK;
 }
 
+/* A copy of an item of HOSTS. */
+struct agent_host {
+    char suffix[INSTANCE_ID_MAX + 1], name[ADDRESS_TEXT_MAX], address[ADDRESS_TEXT_MAX];
+    char addresses[REPORTED_ADDRESSES_MAX + 1];
+};
+
 /* Returns whether only this agent's host has the address on an interface, unlike that of a bridge or for anycast. */
-static bool owns_address(const struct reply *hosts, const struct reply *agent, const char *address)
+static bool owns_address(const struct packed_list *hosts, const struct agent_host *agent, const char *address)
 {
-    if (!cstr_list_contains(reply_field_text(agent, "addresses", ""), address))
+    if (!cstr_list_contains(agent->addresses, address))
         return false;
     for (size_t i = 0; i < hosts->n; i++) {
-        const struct reply *other = &hosts->items[i];
+        const struct reply *other = packed_get(hosts, i);
         if (cstr_list_contains(reply_field_text(other, "addresses", ""), address) &&
             reply_field(other, "silent_since_us") == NULL &&
-            strcmp(reply_field_text(other, "address", ""), reply_field_text(agent, "address", "")) != 0)
+            strcmp(reply_field_text(other, "address", ""), agent->address) != 0)
             return false;
     }
     return true;
 }
 
 /* Surveys what an agent has at any address, such as containers, and all instances at the addresses of its host. */
-static int survey_agent(struct survey *s, const struct reply *hosts, const struct reply *agent)
+static int survey_agent(struct survey *s, const struct packed_list *hosts, const struct agent_host *agent)
 {
-    const char *const argv[] = {"AGENT", reply_field_text(agent, "agent", "")};
+    const char *const argv[] = {"AGENT", agent->suffix};
     struct reply listing;
     int status = CLI_OK;
     if (s->scope->name == NULL && argv[1][0] != '\0') { /* The keys of a name select these. */
         status = cli_request(s->cli, argv, 2, REPLY_LIST, &listing);
         if (status == CLI_OK)
-            add_others(s, &listing, reply_field_text(agent, "name", ""), false);
+            add_others(s, &listing, agent->name, false);
     }
 
     char text[REPORTED_ADDRESSES_MAX + 1];
-    CSTR_COPY(text, reply_field_text(agent, "addresses", ""));
+    CSTR_COPY(text, agent->addresses);
     for (char *rest = text; rest != NULL && status == CLI_OK;) {
         const char *address = strsep(&rest, ",");
         if (address_is_ip(address) && owns_address(hosts, agent, address))
@@ -135,17 +142,26 @@ static int survey_agent(struct survey *s, const struct reply *hosts, const struc
 static int survey_agents(struct survey *s, const char *key)
 {
     struct override_host at;
-    struct reply hosts;
+    struct packed_list hosts = {0};
+    struct pager list;
     int status = CLI_OK;
     if (override_host_parse(key, &at, NULL) != 0)
         return CLI_OK;
-    cli_fetch_optional(s->cli, "HOSTS", NULL, &hosts);
-    for (size_t i = 0; i < hosts.n && status == CLI_OK; i++) {
-        const struct reply *agent = &hosts.items[i];
-        if (strcmp(reply_field_text(agent, "address", ""), at.text) == 0 || owns_address(&hosts, agent, at.text))
-            status = survey_agent(s, &hosts, agent);
+    cli_list(s->cli, (const char *const[]){"HOSTS"}, 1, &list);
+    packed_add_all(&hosts, &list);
+    bool is_complete = connection_finish(s->cli, &list) == 0;
+
+    for (size_t i = 0; is_complete && i < hosts.n && status == CLI_OK; i++) {
+        const struct reply *item = packed_get(&hosts, i);
+        struct agent_host agent;
+        CSTR_COPY(agent.suffix, reply_field_text(item, "agent", ""));
+        CSTR_COPY(agent.name, reply_field_text(item, "name", ""));
+        CSTR_COPY(agent.address, reply_field_text(item, "address", ""));
+        CSTR_COPY(agent.addresses, reply_field_text(item, "addresses", ""));
+        if (strcmp(agent.address, at.text) == 0 || owns_address(&hosts, &agent, at.text))
+            status = survey_agent(s, &hosts, &agent);
     }
-    reply_fini(&hosts);
+    packed_fini(&hosts);
     return status;
 }
 
@@ -301,32 +317,32 @@ static void add_drains(struct remaining *r, const char *service, const struct re
 static void add_drains_of_address(struct remaining *r, struct cli *cli, const char *key)
 {
     struct override_host host;
-    struct reply overrides;
+    struct pager overrides;
     if (override_host_parse(host_key_without_token(key), &host, NULL) != 0)
         return;
-    cli_fetch_optional(cli, "OVERRIDE", NULL, &overrides);
-    for (size_t i = 0; i < overrides.n; i++) {
-        const char *drained = reply_field_text(&overrides.items[i], "host", "");
+    cli_list(cli, (const char *const[]){"OVERRIDE"}, 1, &overrides);
+    for (const struct reply *item; (item = pager_next(&overrides)) != NULL;) {
+        const char *drained = reply_field_text(item, "host", "");
         if (strcmp(host_key_without_token(drained), host.text) == 0)
             add_command(&r->of_hosts, "--host", drained);
     }
-    reply_fini(&overrides);
+    connection_finish(cli, &overrides);
 }
 
 /* Adds the host drains of the scope's instance. If that is on an unknown host, it may be any of the service. */
 static int add_drains_in_service(struct remaining *r, struct cli *cli, const struct disruption_scope *scope)
 {
-    struct reply listing;
-    int status = cli_request(cli, (const char *const[]){"LIST", scope->service, "CONSISTENT"}, 3, REPLY_LIST, &listing);
-    if (status != CLI_OK)
-        return status;
-    for (size_t i = 0; i < listing.n; i++)
+    struct pager listing;
+    if (scope->host.n > 0)
+        cli_list_service(cli, scope->service, true, &listing);
+    else
+        cli_find(cli, scope->service, scope->id, "", true, &listing);
+    for (const struct reply *instance; (instance = pager_next(&listing)) != NULL;)
         if (scope->host.n > 0)
-            add_drains(r, scope->service, &listing.items[i]);
-        else if (label_equal(reply_field_text(&listing.items[i], "id", ""), scope->id))
-            add_host_drains(r, &listing.items[i]);
-    reply_fini(&listing);
-    return CLI_OK;
+            add_drains(r, scope->service, instance);
+        else if (label_equal(reply_field_text(instance, "id", ""), scope->id))
+            add_host_drains(r, instance);
+    return cli_end_list(cli, "LIST", &listing);
 }
 
 static int add_drains_on_host(struct remaining *r, struct survey *s, bool has_ended_host_drain, bool *is_empty)

@@ -1,6 +1,7 @@
 /* Works out whether the affected services can spare the instances of a drain, for `rollcall drain --wait`. Each service
- * is judged from one consistent listing, so a lagging node cannot hide the drain of another host. Only the node that
- * owns an instance knows when it was probed, and is asked if that matters. */
+ * is judged from a consistent listing, so a lagging node cannot hide the drain of another host. A long one is read only
+ * until an instance proves that the service can spare the targets. Only the node that owns an instance knows when it
+ * was probed, and is asked if that matters. */
 #include "cli/disruption.h"
 
 #include <stdio.h>
@@ -35,9 +36,11 @@ struct assessment {
     struct reply nodes;   /* The reply to NODES, once it is needed. */
     bool *is_unreachable; /* for each of them, so that it costs only one timeout */
 
-    const char *service;        /* the one that is being judged */
-    const char *owner;          /* the node that was last asked about it, or NULL */
-    struct reply owner_listing; /* its reply, which may be an error or null */
+    const char *service; /* the one that is being judged */
+    const char **ids;    /* of its targets, sorted */
+    size_t n_ids;
+    char asked_id[INSTANCE_ID_MAX + 1]; /* the instance that an owner was last asked about, or "" */
+    struct reply owners_reply;          /* that instance, or null */
 };
 
 /* ── instances ── */
@@ -91,8 +94,8 @@ bool disruption_is_on_this_host(const struct disruption_scope *scope, const stru
 
 /* ── whether an instance works ── */
 
-/* Fetches the service's listing from a->owner. It stays null if that node cannot be reached. */
-static void ask_owner(struct assessment *a)
+/* Fetches the instance a->asked_id from its owner. It stays null if that node cannot be reached. */
+static void ask_owner(struct assessment *a, const char *owner)
 {
     if (a->is_unreachable == NULL) {
         cli_fetch_optional(a->cli, "NODES", NULL, &a->nodes);
@@ -100,13 +103,16 @@ static void ask_owner(struct assessment *a)
     }
     for (size_t i = 0; i < a->nodes.n; i++) {
         const struct reply *node = &a->nodes.items[i];
-        if (a->is_unreachable[i] || strcmp(reply_field_text(node, "name", ""), a->owner) != 0)
+        if (a->is_unreachable[i] || strcmp(reply_field_text(node, "name", ""), owner) != 0)
             continue;
-        const char *const argv[] = {"LIST", a->service, "CONSISTENT"};
-        struct client_options options = a->cli->client;
-        struct err ignored;
-        options.server = reply_field_text(node, "address", "");
-        a->is_unreachable[i] = cli_ask(&options, argv, 3, &a->owner_listing, &ignored) != 0;
+        struct cli at_node = *a->cli;
+        struct pager found;
+        at_node.client.server = reply_field_text(node, "address", "");
+        cli_find(&at_node, a->service, a->asked_id, "", true, &found);
+        for (struct reply *item; a->owners_reply.n == 0 && (item = pager_next(&found)) != NULL;)
+            if (label_equal(id_of(item), a->asked_id))
+                a->owners_reply = reply_take(item);
+        a->is_unreachable[i] = connection_finish(&at_node, &found) != 0;
         return;
     }
 }
@@ -117,15 +123,12 @@ static const struct reply *owners_view(struct assessment *a, const struct reply 
     const char *owner = reply_field_text(instance, "owner", NULL);
     if (owner == NULL || reply_field_list(instance, "checks")->n == 0)
         return instance;
-    if (!cstr_equal(a->owner, owner)) {
-        reply_fini(&a->owner_listing);
-        a->owner = owner;
-        ask_owner(a);
+    if (strcmp(a->asked_id, id_of(instance)) != 0) {
+        reply_fini(&a->owners_reply);
+        CSTR_COPY(a->asked_id, id_of(instance));
+        ask_owner(a, owner);
     }
-    for (size_t i = 0; i < a->owner_listing.n; i++)
-        if (label_equal(id_of(&a->owner_listing.items[i]), id_of(instance)))
-            return &a->owner_listing.items[i];
-    return instance;
+    return a->owners_reply.n > 0 ? &a->owners_reply : instance;
 }
 
 /* Returns whether the instance is up, and its port is not known to be closed. */
@@ -221,42 +224,47 @@ static const char *examine_released(struct assessment *a, const struct reply *li
     return obstacle;
 }
 
-/* Awaits the service unless one of the candidates works, or there is none. */
-static void await_one_of(struct assessment *a, struct instance_subset candidates)
-{
-    const bool examines_all = a->question == DISRUPTION_IS_RELEASED;
-    const struct reply *example = NULL;
-    char reason[ERR_TEXT_MAX];
-    bool has_working = false;
+/* Why a service is awaited. */
+struct example {
+    char id[INSTANCE_ID_MAX + 1]; /* "" until there is one */
+    char reason[2 * ERR_TEXT_MAX];
+};
 
-    for (size_t i = 0; i < candidates.n && (examines_all || !has_working); i++) {
-        const struct reply *instance = candidates.items[i];
-        const char *obstacle = examines_all ? examine_released(a, instance) : find_obstacle(a, instance);
-        has_working |= obstacle == NULL;
-        if (obstacle != NULL && (example == NULL || is_up(instance))) {
-            example = instance;
-            CSTR_COPY(reason, obstacle);
-        }
+/* Returns true if there is no obstacle. Otherwise it may become the example, which prefers an instance that is up. */
+static bool note_obstacle(struct example *example, const struct reply *instance, const char *obstacle)
+{
+    if (obstacle != NULL && (example->id[0] == '\0' || is_up(instance))) {
+        CSTR_COPY(example->id, id_of(instance));
+        CSTR_COPY(example->reason, obstacle);
     }
-    if (example != NULL && !has_working)
-        add_awaited(a, id_of(example), reason);
+    return obstacle == NULL;
 }
 
-/* Awaits the service, and names the command that ends the drain of this other instance. */
-static void await_end_of_drain(struct assessment *a, const struct reply *instance)
+/* Awaits the service unless one of the targets works, or there is none. */
+static void await_released(struct assessment *a, struct instance_subset targets)
 {
-    struct buf reason = {0};
+    struct example example = {.id = ""};
+    bool has_working = false;
+    for (size_t i = 0; i < targets.n; i++)
+        has_working |= note_obstacle(&example, targets.items[i], examine_released(a, targets.items[i]));
+    if (targets.n > 0)
+        screen_text(buf_separate(&a->out->released, ", "), a->service);
+    if (targets.n > 0 && !has_working)
+        add_awaited(a, example.id, example.reason);
+}
+
+/* Names the command that ends the drain of this other instance. */
+static void note_drain(const struct assessment *a, struct example *out, const struct reply *instance)
+{
+    CSTR_COPY(out->id, id_of(instance));
     if (reply_field(instance, "host_drain") == NULL)
-        buf_printf(&reason, "it is drained; to end that, run `rollcall drain --off --wait %s %s`", a->service,
-                   id_of(instance));
+        snprintf(out->reason, sizeof(out->reason),
+                 "it is drained; to end that, run `rollcall drain --off --wait %s %s`", a->service, id_of(instance));
     else
-        buf_printf(&reason,
-                   "its host is drained; to end that, run `rollcall drain --off --wait --host %s` as an admin, or, "
-                   "if it has drained itself, `rollcall drain --off --wait --self` there",
-                   reply_field_text(instance, "host_name", reply_field_text(instance, "address", "")));
-    add_awaited(a, id_of(instance), buf_cstr(&reason));
-    a->out->awaits_drain = true;
-    buf_fini(&reason);
+        snprintf(out->reason, sizeof(out->reason),
+                 "its host is drained; to end that, run `rollcall drain --off --wait --host %s` as an admin, or, "
+                 "if it has drained itself, `rollcall drain --off --wait --self` there",
+                 reply_field_text(instance, "host_name", reply_field_text(instance, "address", "")));
 }
 
 /* Awaits the service if the end of a drain could serve a target on the strength of a pass from before its restart. */
@@ -278,44 +286,33 @@ static void await_new_probes(struct assessment *a, struct instance_subset target
 
 /* ── names that become empty ── */
 
-static bool is_tag_up(struct instance_subset s, const char *tag)
-{
-    for (size_t i = 0; i < s.n; i++)
-        if (is_up(s.items[i]) && cli_lists_label(s.items[i], "tags", tag))
-            return true;
-    return false;
-}
+/* The check tags of the targets that no other instance that is up has shown yet. */
+struct sole_tags {
+    const char **items;
+    size_t n;
+};
 
-static bool is_first_holder(struct instance_subset s, size_t index, const char *tag)
+static void add_sole_tags(struct sole_tags *sole, const struct reply *target)
 {
-    for (size_t i = 0; i < index; i++)
-        if (cli_lists_label(s.items[i], "check_tags", tag))
-            return false;
-    return true;
-}
-
-static void note_empty_service(struct assessment *a, struct instance_subset others)
-{
-    for (size_t i = 0; i < others.n; i++)
-        if (may_serve(a, others.items[i]))
-            return;
-    screen_text(buf_separate(&a->out->emptied, ", "), a->service);
-}
-
-static void note_emptied_tags(struct assessment *a, struct instance_subset targets, struct instance_subset others)
-{
-    struct buf *out = &a->out->emptied;
-    for (size_t i = 0; i < targets.n; i++) {
-        const struct reply *tags = reply_field_list(targets.items[i], "check_tags");
-        for (size_t k = 0; k < tags->n; k++) {
-            const char *tag = reply_text(&tags->items[k], "");
-            if (!is_first_holder(targets, i, tag) || is_tag_up(others, tag))
-                continue;
-            screen_text(buf_separate(out, ", "), tag);
-            buf_putc(out, '.');
-            screen_text(out, a->service);
-        }
+    const struct reply *tags = reply_field_list(target, "check_tags");
+    for (size_t k = 0; k < tags->n; k++) {
+        const char *tag = reply_text(&tags->items[k], "");
+        bool is_new = true;
+        for (size_t i = 0; i < sole->n; i++)
+            is_new &= !label_equal(sole->items[i], tag);
+        sole->items = xreallocarray(sole->items, sole->n + 1, sizeof(*sole->items));
+        if (is_new)
+            sole->items[sole->n++] = tag;
     }
+}
+
+static void remove_shared_tags(struct sole_tags *sole, const struct reply *other)
+{
+    size_t n_kept = 0;
+    for (size_t i = 0; i < sole->n; i++)
+        if (!cli_lists_label(other, "tags", sole->items[i]))
+            sole->items[n_kept++] = sole->items[i];
+    sole->n = n_kept;
 }
 
 /* ── services ── */
@@ -337,21 +334,12 @@ static bool match_exception(struct assessment *a)
     return is_excepted;
 }
 
-static bool is_any_up(struct instance_subset s)
-{
-    for (size_t i = 0; i < s.n; i++)
-        if (is_up(s.items[i]))
-            return true;
-    return false;
-}
-
 /* Returns a target of the service that may be serving requests, or was before the drain, or else NULL. That includes
  * one that has yet to be probed, because it may be the only instance that works. A closed port may still serve UDP, or
- * other hosts, but any of the `others` that is up can replace it. */
-static const struct disruption_target *find_needed_target(const struct assessment *a, struct instance_subset others)
+ * other hosts, but unless it `is_last`, another instance that is up can replace it. */
+static const struct disruption_target *find_needed_target(const struct assessment *a, bool is_last)
 {
     const struct disruption *d = a->before != NULL ? a->before : a->out;
-    bool is_last = !is_any_up(others);
     for (size_t i = 0; i < d->n_targets; i++) {
         const struct disruption_target *target = &d->targets[i];
         bool is_needed = is_last ? target->is_up : target->may_serve;
@@ -361,32 +349,73 @@ static const struct disruption_target *find_needed_target(const struct assessmen
     return NULL;
 }
 
-/* `others` are undrained, and `drained` is another instance with an operator's drain, or NULL. If the question is
- * DISRUPTION_IS_RELEASED, `targets` have no such drain. */
-static void judge_service(struct assessment *a, struct instance_subset targets, struct instance_subset others,
-                          const struct reply *drained)
+static bool selects_by_address(const struct assessment *a)
 {
-    if (a->question == DISRUPTION_MAY_RELEASE) {
-        await_new_probes(a, targets);
-        return;
-    }
-    if (a->question == DISRUPTION_IS_RELEASED) {
-        if (targets.n > 0)
-            screen_text(buf_separate(&a->out->released, ", "), a->service);
-        await_one_of(a, targets);
-        return;
-    }
+    return a->scope->is_self && a->scope->service != NULL;
+}
 
-    const struct disruption_target *needed = find_needed_target(a, others);
-    if (needed == NULL)
-        note_empty_service(a, others);
-    else if (others.n > 0)
-        await_one_of(a, others);
-    else if (drained != NULL)
-        await_end_of_drain(a, drained);
-    else
+static bool is_target(const struct assessment *a, const struct reply *instance)
+{
+    const char *id = id_of(instance);
+    return bsearch(&id, a->ids, a->n_ids, sizeof(*a->ids), cstr_compare_items) != NULL ||
+           (selects_by_address(a) && disruption_is_on_this_host(a->scope, instance));
+}
+
+/* What the instances other than the targets have shown. */
+struct others {
+    bool is_any_up;
+    bool can_serve;         /* One works or, if no target is needed, may serve. */
+    struct example failing; /* undrained */
+    struct example drained; /* by an operator */
+    struct sole_tags tags;
+};
+
+static void examine_others(struct assessment *a, struct pager *listing, struct others *o)
+{
+    bool needs_proof = find_needed_target(a, false) != NULL;
+    for (const struct reply *instance; (!o->can_serve || o->tags.n > 0) && (instance = pager_next(listing)) != NULL;) {
+        if (is_target(a, instance))
+            continue;
+        if (is_drained(instance)) {
+            if (!reply_field_is_true(instance, "stopping"))
+                note_drain(a, &o->drained, instance);
+            continue;
+        }
+        if (is_up(instance)) {
+            o->is_any_up = true;
+            remove_shared_tags(&o->tags, instance);
+        }
+        if (!o->can_serve)
+            o->can_serve = needs_proof || !is_up(instance)
+                               ? note_obstacle(&o->failing, instance, find_obstacle(a, instance))
+                               : may_serve(a, instance);
+    }
+}
+
+/* Answers DISRUPTION_MAY_DRAIN. */
+static void await_others(struct assessment *a, struct instance_subset targets, struct pager *listing)
+{
+    struct others o = {.is_any_up = false};
+    for (size_t i = 0; i < targets.n; i++)
+        add_sole_tags(&o.tags, targets.items[i]);
+    examine_others(a, listing, &o);
+
+    const struct disruption_target *needed = find_needed_target(a, !o.is_any_up);
+    const struct example *example = o.failing.id[0] != '\0' ? &o.failing : &o.drained;
+    if (!o.can_serve && needed == NULL)
+        screen_text(buf_separate(&a->out->emptied, ", "), a->service);
+    else if (!o.can_serve && example->id[0] == '\0')
         add_awaited(a, needed->id, "it is the last one in service");
-    note_emptied_tags(a, targets, others);
+    else if (!o.can_serve)
+        add_awaited(a, example->id, example->reason);
+    a->out->awaits_drain |= !o.can_serve && needed != NULL && example == &o.drained && example->id[0] != '\0';
+
+    for (size_t i = 0; i < o.tags.n; i++) {
+        screen_text(buf_separate(&a->out->emptied, ", "), o.tags.items[i]);
+        buf_putc(&a->out->emptied, '.');
+        screen_text(&a->out->emptied, a->service);
+    }
+    free(o.tags.items);
 }
 
 static void add_target(struct assessment *a, const struct reply *instance)
@@ -403,50 +432,96 @@ static void add_target(struct assessment *a, const struct reply *instance)
         a->out->n_undrained++;
 }
 
+/* Appends the target with this ID, or all targets if it is NULL. */
+static int fetch_target(struct assessment *a, const char *id, struct reply *out)
+{
+    struct pager found;
+    if (id != NULL)
+        cli_find(a->cli, a->service, id, "", true, &found);
+    else
+        cli_list_service(a->cli, a->service, true, &found);
+    for (struct reply *instance; (instance = pager_next(&found)) != NULL;)
+        if (id != NULL ? strcmp(id_of(instance), id) == 0 : is_target(a, instance))
+            reply_append(out, instance);
+    return cli_end_list(a->cli, "LIST", &found);
+}
+
+static int fetch_targets(struct assessment *a, struct reply *out)
+{
+    if (selects_by_address(a))
+        return fetch_target(a, NULL, out);
+    int status = CLI_OK;
+    for (size_t k = 0; k < a->n_ids && status == CLI_OK; k++)
+        if (k == 0 || strcmp(a->ids[k], a->ids[k - 1]) != 0) /* Two keys of a host can select an instance. */
+            status = fetch_target(a, a->ids[k], out);
+    return status;
+}
+
+/* `with_targets` has all of the service's targets, and perhaps other instances. Only DISRUPTION_MAY_DRAIN needs
+ * the `listing` of all. */
+static void judge_service(struct assessment *a, const struct reply *with_targets, struct pager *listing)
+{
+    struct instance_subset targets = {.items = xcalloc(with_targets->n + 1, sizeof(*targets.items))};
+    size_t n_earlier = a->out->n_targets;
+    for (size_t i = 0; i < with_targets->n; i++) {
+        const struct reply *instance = &with_targets->items[i];
+        if (instance->type == REPLY_NULL || !is_target(a, instance))
+            continue;
+        add_target(a, instance);
+        if (a->question != DISRUPTION_IS_RELEASED || !is_drained(instance) || reply_field_is_true(instance, "stopping"))
+            targets.items[targets.n++] = instance;
+    }
+
+    bool has_left_host = a->scope->host.n > 0 && a->n_ids > 0 && a->out->n_targets == n_earlier;
+    if (!match_exception(a)) {
+        if (a->question == DISRUPTION_MAY_DRAIN)
+            await_others(a, targets, listing);
+        else if (a->question == DISRUPTION_MAY_RELEASE)
+            await_new_probes(a, targets);
+        else if (has_left_host)
+            add_awaited(a, a->ids[0], "it has just left");
+        else
+            await_released(a, targets);
+    }
+    free(targets.items);
+}
+
+/* Judges a service whose listing is too long to hold. */
+static int assess_large_service(struct assessment *a)
+{
+    struct reply targets = {.type = REPLY_LIST};
+    int status = fetch_targets(a, &targets);
+    if (status == CLI_OK && a->question == DISRUPTION_MAY_DRAIN) {
+        struct pager listing;
+        cli_list_service(a->cli, a->service, true, &listing);
+        judge_service(a, &targets, &listing);
+        status = cli_end_list(a->cli, "LIST", &listing);
+    } else if (status == CLI_OK) {
+        judge_service(a, &targets, NULL);
+    }
+    reply_fini(&targets);
+    return status;
+}
+
 /* Judges a->service, whose targets have the `n` IDs. Sorts these. */
 static int assess_service(struct assessment *a, const char **ids, size_t n)
 {
-    struct reply listing;
-    int status = cli_request(a->cli, (const char *const[]){"LIST", a->service, "CONSISTENT"}, 3, REPLY_LIST, &listing);
-    if (status != CLI_OK)
-        return status;
-    reply_trim_padding(&listing);
-
+    struct pager listing;
     qsort(ids, n, sizeof(*ids), cstr_compare_items);
-    struct instance_subset targets = {.items = xcalloc(listing.n + 1, sizeof(*targets.items))};
-    struct instance_subset others = {.items = xcalloc(listing.n + 1, sizeof(*others.items))};
-    bool selects_by_address = a->scope->is_self && a->scope->service != NULL;
-    size_t n_earlier = a->out->n_targets;
-    const struct reply *drained = NULL;
-    for (size_t i = 0; i < listing.n; i++) {
-        const struct reply *instance = &listing.items[i];
-        const char *id = id_of(instance);
-        bool is_restarting = reply_field_is_true(instance, "stopping");
-        if (bsearch(&id, ids, n, sizeof(*ids), cstr_compare_items) != NULL ||
-            (selects_by_address && disruption_is_on_this_host(a->scope, instance))) {
-            add_target(a, instance);
-            if (a->question != DISRUPTION_IS_RELEASED || !is_drained(instance) || is_restarting)
-                targets.items[targets.n++] = instance;
-        } else if (!is_drained(instance)) {
-            others.items[others.n++] = instance;
-        } else if (!is_restarting) {
-            drained = instance;
-        }
-    }
+    a->ids = ids;
+    a->n_ids = n;
 
-    bool is_excepted = match_exception(a);
-    bool has_left_host = a->scope->host.n > 0 && n > 0 && a->out->n_targets == n_earlier;
-    if (!is_excepted && has_left_host && a->question == DISRUPTION_IS_RELEASED)
-        add_awaited(a, ids[0], "it has just left");
-    else if (!is_excepted)
-        judge_service(a, targets, others, drained);
+    cli_list_service(a->cli, a->service, true, &listing);
+    bool is_large = listing.n_unread > 0;
+    if (!is_large && listing.error.code == 0)
+        judge_service(a, &listing.first, &listing);
+    int status = cli_end_list(a->cli, "LIST", &listing);
+    if (is_large)
+        status = assess_large_service(a);
 
-    free(targets.items);
-    free(others.items);
-    a->owner = NULL;
-    reply_fini(&a->owner_listing);
-    reply_fini(&listing);
-    return CLI_OK;
+    a->asked_id[0] = '\0';
+    reply_fini(&a->owners_reply);
+    return status;
 }
 
 /* ── hosts ── */
@@ -469,15 +544,11 @@ static bool has_settled_instance(const struct reply *listing, const char *servic
 static int await_lost_services(struct assessment *a, const struct reply *listing)
 {
     struct override_host host;
-    struct reply alerts;
+    struct pager alerts;
     if (override_host_parse(host_key_without_token(a->scope->host.items[0]), &host, NULL) != 0)
         return CLI_OK;
-    int status = cli_request(a->cli, (const char *const[]){"ALERTS"}, 1, REPLY_LIST, &alerts);
-    if (status != CLI_OK)
-        return status;
-
-    for (size_t i = 0; i < alerts.n; i++) {
-        const struct reply *alert = &alerts.items[i];
+    cli_list(a->cli, (const char *const[]){"ALERTS"}, 1, &alerts);
+    for (const struct reply *alert; (alert = pager_next(&alerts)) != NULL;) {
         const char *event = reply_field_text(alert, "event", "");
         a->service = service_of(alert);
         bool is_loss = strcmp(event, "crashed") == 0 || strcmp(event, "expired") == 0;
@@ -486,8 +557,7 @@ static int await_lost_services(struct assessment *a, const struct reply *listing
         if (is_loss && is_in_scope && !has_settled_instance(listing, a->service) && !match_exception(a))
             add_awaited(a, id_of(alert), event);
     }
-    reply_fini(&alerts);
-    return CLI_OK;
+    return cli_end_list(a->cli, "ALERTS", &alerts);
 }
 
 /* Judges a->service, whose targets are those in the listing of the host. */

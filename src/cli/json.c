@@ -76,13 +76,17 @@ void json_value_line(struct buf *out, const struct reply *r)
     buf_putc(out, '\n');
 }
 
+void json_list_item(struct buf *out, size_t index, const struct reply *item)
+{
+    if (index > 0)
+        buf_puts(out, ",\n ");
+    write_document(out, item);
+}
+
 void json_list(struct buf *out, const struct reply *list)
 {
     buf_putc(out, '[');
-    for (size_t i = 0; i < list->n; i++) {
-        if (i > 0)
-            buf_puts(out, ",\n ");
-        write_document(out, &list->items[i]);
-    }
+    for (size_t i = 0; i < list->n; i++)
+        json_list_item(out, i, &list->items[i]);
     buf_puts(out, "]\n");
 }

@@ -18,5 +18,6 @@ void json_value_line(struct buf *out, const struct reply *r); /* writes a value 
 void json_items(struct json *j, const char *key, const struct reply *list);
 /* Writes a list as a JSON array with one item per line. */
 void json_list(struct buf *out, const struct reply *list);
+void json_list_item(struct buf *out, size_t index, const struct reply *item); /* writes one item of such an array */
 
 #endif

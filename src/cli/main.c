@@ -104,6 +104,7 @@ int main(int argc, char **argv)
     cli_init(&cli);
     cli.print_overview = print_overview;
     int status = run(&cli, argc, argv);
+    connections_close(&cli);
     cli_fini(&cli);
     bool is_flushed = fflush(stdout) == 0;
     if (!is_flushed && status == CLI_OK)

@@ -6,38 +6,11 @@
  * The essential data is already in the list, so the timeout is short. */
 #include "cli/owners.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/minmax.h"
-#include "base/xalloc.h"
 
 #define OPEN_TIMEOUT_MS 500 /* for connecting and HELLO; the LIST that follows may take longer */
-
-struct owner_request {
-    const char *argv[3];
-    size_t argc;
-    const char *field; /* of the reply, which has the instances; NULL if the reply is their list */
-};
-
-/* ── fields ── */
-
-static struct reply *instances_in(struct reply *reply, const char *field)
-{
-    const struct reply *list = field != NULL ? reply_field(reply, field) : NULL;
-    return list != NULL ? &reply->items[list - reply->items] : reply;
-}
-
-/* Sets the instance's field "owner" to `node` if it is null, which is how a server lists the instances that it owns
- * itself. */
-static void name_owner(struct reply *instance, const char *node)
-{
-    const struct reply *field = reply_field(instance, "owner");
-    if (field == NULL || field->type != REPLY_NULL)
-        return;
-    instance->items[field - instance->items] =
-        (struct reply){.type = REPLY_TEXT, .text = xstrdup(node), .len = strlen(node)};
-}
 
 /* Returns the node that owns an instance, or "" if that is the node that listed it. */
 static const char *owner_of(const struct reply *instance)
@@ -45,112 +18,128 @@ static const char *owner_of(const struct reply *instance)
     return reply_field_text(instance, "owner", "");
 }
 
-/* ── querying one node ── */
-
-static int compare_ids(const void *a, const void *b)
+/* Returns true if `entry`, which is from `node`, is a better version of `known`. */
+static bool is_from_owner(const struct reply *entry, const struct reply *known, const char *node)
 {
-    const struct reply *const *x = a, *const *y = b;
-    return strcmp(reply_field_text(*x, "id", ""), reply_field_text(*y, "id", ""));
+    return owner_of(entry)[0] == '\0' && strcmp(owner_of(known), node) == 0 &&
+           strcmp(reply_field_text(entry, "id", ""), reply_field_text(known, "id", "")) == 0;
 }
 
-/* Swaps the entries that `node` owns from its reply `remote` into `sorted`, which is ordered by instance ID. */
-static void merge_instances(struct reply **sorted, size_t n, struct reply *remote, const char *node)
+/* Connects to an item of NODES, if that is live. The client borrows `options`. */
+static bool open_node(const struct cli *cli, const struct reply *node, struct client_options *options, struct client *c)
 {
-    reply_trim_padding(remote);
-    for (size_t i = 0; i < remote->n; i++) {
-        struct reply *entry = &remote->items[i];
-        bool is_owned_by_node = owner_of(entry)[0] == '\0';
-        if (!is_owned_by_node)
-            continue;
-        struct reply **found = bsearch(&entry, sorted, n, sizeof(*sorted), compare_ids);
-        if (found == NULL || strcmp(owner_of(*found), node) != 0)
-            continue;
-        struct reply replaced = **found;
-        **found = *entry;
-        *entry = replaced; /* freed with `remote` */
-        name_owner(*found, node);
-    }
+    struct err e;
+    *options = cli->client;
+    options->server = reply_field_text(node, "address", NULL);
+    options->timeout_ms = MIN(options->timeout_ms, OPEN_TIMEOUT_MS);
+    client_init(c, options);
+    bool is_open = options->server != NULL && client_open(c, &e) == 0;
+    options->timeout_ms = cli->client.timeout_ms;
+    return is_open;
 }
 
-static bool owns_any(struct reply *const *sorted, size_t n, const char *node)
+/* ── listings ── */
+
+/* Sets the instance's field "owner" to `node` if it is null, which is how a server lists the instances that it owns
+ * itself. */
+static void name_owner(struct packed_list *list, size_t index, const struct reply *node)
 {
-    for (size_t i = 0; i < n; i++)
-        if (strcmp(owner_of(sorted[i]), node) == 0)
+    const struct reply *instance = packed_get(list, index);
+    const struct reply *field = reply_field(instance, "owner");
+    if (field == NULL || field->type != REPLY_NULL)
+        return;
+    instance->items[field - instance->items] = *node;
+    packed_replace(list, index, instance);
+}
+
+static bool owns_any(const struct packed_list *list, const char *node)
+{
+    for (size_t i = 0; i < list->n; i++)
+        if (strcmp(owner_of(packed_get(list, i)), node) == 0)
             return true;
     return false;
 }
 
-/* Sends the request to the cluster node `node`, and replaces the entries of `sorted` that this node owns with its
- * versions. Changes nothing, silently, if the request fails. */
-static void query_node(const struct cli *cli, const struct owner_request *request, const char *address,
-                       const char *node, struct reply **sorted, size_t n)
+static void merge_listing(struct client *c, const struct reply *node, const char *service, struct packed_list *list)
 {
-    struct client_options options = cli->client;
-    struct client c;
-    struct reply remote;
-    struct err e;
-    options.server = address;
-    options.timeout_ms = MIN(options.timeout_ms, OPEN_TIMEOUT_MS);
-    client_init(&c, &options);
-    if (client_open(&c, &e) != 0)
-        return;
-    options.timeout_ms = cli->client.timeout_ms;
-    if (client_call(&c, request->argv, request->argc, &remote, &e) == 0) {
-        merge_instances(sorted, n, instances_in(&remote, request->field), node);
-        reply_fini(&remote);
+    const char *argv[3];
+    struct pager remote;
+    pager_call(&remote, c, argv, client_list_request(service, argv), 0);
+    for (const struct reply *entry; (entry = pager_next(&remote)) != NULL;) {
+        size_t i = packed_find(list, entry);
+        if (i == list->n || !is_from_owner(entry, packed_get(list, i), node->text))
+            continue;
+        packed_replace(list, i, entry);
+        name_owner(list, i, node);
     }
-    client_close(&c);
+    pager_fini(&remote);
 }
 
-/* ── querying all nodes ── */
-
-/* Completes the instances in `list` from their owners. `nodes` is the reply to NODES. The node that sent `list` is only
- * named as the owner of its instances; every other live node that owns any is queried. */
-static void query_nodes(const struct cli *cli, const struct owner_request *request, const struct reply *nodes,
-                        struct reply *list)
-{
-    struct reply **sorted = xcalloc(list->n, sizeof(*sorted));
-    for (size_t i = 0; i < list->n; i++)
-        sorted[i] = &list->items[i];
-    qsort(sorted, list->n, sizeof(*sorted), compare_ids);
-    for (size_t i = 0; i < nodes->n; i++) {
-        const struct reply *node = &nodes->items[i];
-        const char *name = reply_field_text(node, "name", "?");
-        const char *address = reply_field_text(node, "address", NULL); /* NULL unless the node is live */
-        if (reply_field_is_true(node, "self"))
-            for (size_t k = 0; k < list->n; k++)
-                name_owner(sorted[k], name); /* Instances of other nodes keep their owner. */
-        else if (address != NULL && owns_any(sorted, list->n, name))
-            query_node(cli, request, address, name, sorted, list->n);
-    }
-    free(sorted);
-}
-
-static bool complete(const struct cli *cli, const struct owner_request *request, struct reply *list)
+bool owners_fetch(const struct cli *cli, const char *service, struct packed_list *list)
 {
     struct reply nodes;
     cli_fetch_optional(cli, "NODES", NULL, &nodes);
+    for (size_t i = 0; i < nodes.n; i++) {
+        const struct reply *name = reply_field(&nodes.items[i], "name");
+        struct client_options options;
+        struct client c;
+        if (reply_text(name, NULL) == NULL)
+            continue;
+        if (reply_field_is_true(&nodes.items[i], "self")) {
+            for (size_t k = 0; k < list->n; k++)
+                name_owner(list, k, name);
+        } else if (owns_any(list, name->text) && open_node(cli, &nodes.items[i], &options, &c)) {
+            merge_listing(&c, name, service, list);
+            client_close(&c);
+        }
+    }
     bool is_cluster = nodes.n > 0;
-    if (is_cluster)
-        query_nodes(cli, request, &nodes, list);
     reply_fini(&nodes);
     return is_cluster;
 }
 
-bool owners_fetch(struct cli *cli, const char *service, struct reply *list)
+/* ── explanations ── */
+
+/* A NULL `node` stands for any other node. */
+static bool has_row_of(const struct reply *rows, const char *node)
 {
-    struct owner_request request = {.field = NULL};
-    request.argc = client_list_request(service, request.argv);
-    return complete(cli, &request, list);
+    for (size_t i = 0; i < rows->n; i++)
+        if (node != NULL ? strcmp(owner_of(&rows->items[i]), node) == 0 : owner_of(&rows->items[i])[0] != '\0')
+            return true;
+    return false;
+}
+
+static void merge_explanation(struct client *c, const char *node, const char *name, const struct reply *rows)
+{
+    struct reply remote;
+    if (client_call(c, (const char *const[]){"EXPLAIN", name}, 2, &remote, NULL) != 0)
+        return;
+    const struct reply *entries = reply_field_list(&remote, "instances");
+    for (size_t i = 0; i < rows->n; i++) {
+        for (size_t k = 0; k < entries->n && strcmp(owner_of(&rows->items[i]), node) == 0; k++) {
+            if (!is_from_owner(&entries->items[k], &rows->items[i], node))
+                continue;
+            reply_fini(&rows->items[i]);
+            rows->items[i] = reply_take(&entries->items[k]);
+        }
+    }
+    reply_fini(&remote);
 }
 
 void owners_explain(const struct cli *cli, const char *name, struct reply *explanation)
 {
-    const struct owner_request request = {.argv = {"EXPLAIN", name}, .argc = 2, .field = "instances"};
-    struct reply *list = instances_in(explanation, request.field);
-    bool has_owner = false;
-    for (size_t i = 0; i < list->n; i++)
-        has_owner |= owner_of(&list->items[i])[0] != '\0';
-    if (has_owner)
-        (void)complete(cli, &request, list);
+    const struct reply *rows = reply_field_list(explanation, "instances");
+    struct reply nodes = {.type = REPLY_NULL};
+    if (has_row_of(rows, NULL))
+        cli_fetch_optional(cli, "NODES", NULL, &nodes);
+    for (size_t i = 0; i < nodes.n; i++) {
+        const char *node = reply_field_text(&nodes.items[i], "name", "?");
+        struct client_options options;
+        struct client c;
+        if (!has_row_of(rows, node) || !open_node(cli, &nodes.items[i], &options, &c))
+            continue;
+        merge_explanation(&c, node, name, rows);
+        client_close(&c);
+    }
+    reply_fini(&nodes);
 }

@@ -4,10 +4,11 @@
 #define CLI_OWNERS_H
 
 #include "cli/cli.h"
+#include "cli/packed.h"
 
-/* Completes `list`, the LIST reply for `service`. Replaces each remote instance with its owner's version, if that node
- * is reachable, and gives every instance an `owner` field. Returns false, without changes, for a standalone server. */
-bool owners_fetch(struct cli *cli, const char *service, struct reply *list);
+/* Completes `list`, the sorted instances of `service`. Replaces each remote instance with its owner's version, if that
+ * node is reachable, and gives every instance an `owner` field. Returns false for a standalone server. */
+bool owners_fetch(const struct cli *cli, const char *service, struct packed_list *list);
 /* The same for the reply to EXPLAIN `name`, if another node has the details of a finding. */
 void owners_explain(const struct cli *cli, const char *name, struct reply *explanation);
 

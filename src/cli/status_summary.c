@@ -8,7 +8,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/array.h"
@@ -17,9 +16,9 @@
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/utf8.h"
-#include "base/xalloc.h"
 #include "cli/cluster_status.h"
 #include "client/cmdline/screen.h"
+#include "model/registry/kv.h"
 #include "model/spec/spec.h"
 
 #define COLUMNS        80
@@ -29,9 +28,14 @@
 #define VALUE_MAX      256
 #define ELLIPSIS       "..."
 
+enum health { HEALTHY, PARTLY_HEALTHY, NOT_HEALTHY, N_HEALTHS };
+
+/* Its details are empty if the server has not given them. */
 struct summary {
     const char *info;
-    struct reply nodes, services, vanished, alerts; /* lists; empty if the server has not given them */
+    struct reply nodes, alerts; /* lists; the latter has only those that are shown */
+    struct kv alerted; /* by folded name, the services with an alert; the mark is the health that the worst implies */
+    uint64_t n_listed, n_vanished, n_by_health[N_HEALTHS];
     size_t n_warnings;
     struct buf line; /* the line that is being written */
     struct buf *out;
@@ -140,50 +144,6 @@ static void write_listener(struct summary *s, const char *label, const char *fie
 
 /* ── the registry ── */
 
-enum health { HEALTHY, PARTLY_HEALTHY, NOT_HEALTHY, N_HEALTHS };
-
-/* The health that an alert implies. A missing primary, for example, shows only there. */
-struct alerted_service {
-    char name[SERVICE_NAME_MAX + 1]; /* normalised */
-    enum health health;
-};
-
-static struct alerted_service alerted_service(const char *name, enum health health)
-{
-    struct alerted_service a = {.health = health};
-    CSTR_COPY(a.name, name);
-    label_fold(a.name, a.name);
-    return a;
-}
-
-static int compare_alerted(const void *left, const void *right)
-{
-    const struct alerted_service *a = left, *b = right;
-    int order = strcmp(a->name, b->name);
-    return order != 0 ? order : (int)a->health - (int)b->health;
-}
-
-/* Returns an allocated array with an item for each alert, sorted by compare_alerted. */
-static struct alerted_service *sort_alerts(const struct reply *alerts)
-{
-    struct alerted_service *all = xcalloc(alerts->n + 1, sizeof(*all));
-    for (size_t i = 0; i < alerts->n; i++) {
-        bool is_critical = strcmp(reply_field_text(&alerts->items[i], "severity", ""), "critical") == 0;
-        all[i] = alerted_service(reply_field_text(&alerts->items[i], "service", ""),
-                                 is_critical ? NOT_HEALTHY : PARTLY_HEALTHY);
-    }
-    qsort(all, alerts->n, sizeof(*all), compare_alerted);
-    return all;
-}
-
-static enum health health_by_alerts(const struct alerted_service *sorted, size_t n, const char *service)
-{
-    struct alerted_service key = alerted_service(service, NOT_HEALTHY);
-    while (key.health != HEALTHY && bsearch(&key, sorted, n, sizeof(key), compare_alerted) == NULL)
-        key.health--;
-    return key.health;
-}
-
 /* Judges an item of LIST. A passing instance is missing from DNS if its host name has no address, or if it is doubtful.
  * The page applies the same rule in api/http/page/model.js. */
 static enum health health_by_instances(const struct reply *service)
@@ -201,23 +161,15 @@ static enum health health_by_instances(const struct reply *service)
 /* Counts the services that `rollcall ls` lists by health, and the others as hidden from this client. */
 static void write_services(struct summary *s)
 {
-    uint64_t n[N_HEALTHS] = {[NOT_HEALTHY] = s->vanished.n};
-    struct alerted_service *alerted = sort_alerts(&s->alerts);
-    for (size_t i = 0; i < s->services.n; i++) {
-        const struct reply *service = &s->services.items[i];
-        enum health by_alerts = health_by_alerts(alerted, s->alerts.n, reply_field_text(service, "name", "?"));
-        enum health by_instances = health_by_instances(service);
-        n[MAX(by_alerts, by_instances)]++;
-    }
-    free(alerted);
+    const uint64_t *n = s->n_by_health;
     uint64_t n_known = server_info_number(s->info, "services");
-    uint64_t n_hidden = n_known > s->services.n ? n_known - s->services.n : 0;
+    uint64_t n_hidden = n_known > s->n_listed ? n_known - s->n_listed : 0;
     const char *separator = ": ";
     begin_line(s, "services");
-    buf_printf(&s->line, "%" PRIu64, s->services.n + s->vanished.n + n_hidden);
+    buf_printf(&s->line, "%" PRIu64, s->n_listed + s->n_vanished + n_hidden);
     put_count(s, &separator, n[HEALTHY], "healthy");
     put_count(s, &separator, n[PARTLY_HEALTHY], "partly healthy");
-    put_count(s, &separator, n[NOT_HEALTHY], "not healthy");
+    put_count(s, &separator, n[NOT_HEALTHY] + s->n_vanished, "not healthy");
     put_count(s, &separator, n_hidden, "not readable");
     end_line(s);
 }
@@ -255,7 +207,7 @@ static void write_alert(struct summary *s, const struct reply *alert)
 static void write_alerts(struct summary *s)
 {
     uint64_t n_active = server_info_number(s->info, "alerts_active");
-    size_t n_shown = MIN(s->alerts.n, (size_t)ALERTS_SHOWN);
+    size_t n_shown = s->alerts.n;
     begin_line(s, "alerts");
     if (n_active == 0 && n_shown == 0)
         buf_puts(&s->line, "none");
@@ -309,33 +261,59 @@ static void warn_of_faults(struct summary *s)
 
 /* ── requests ── */
 
-/* Leaves `out` empty unless the server replies with a list. Returns false if the connection has failed. */
-static bool fetch_list(struct client *c, const char *command, struct reply *out)
+static void add_node(struct summary *s, struct reply *node)
 {
-    struct err e;
-    bool has_reply = client_call(c, &command, 1, out, &e) == 0;
-    if (has_reply && out->type != REPLY_LIST)
-        reply_fini(out);
-    if (has_reply && out->type == REPLY_LIST)
-        reply_trim_padding(out);
-    else
-        *out = (struct reply){.type = REPLY_NULL};
-    return has_reply;
+    reply_append(&s->nodes, node);
+}
+
+/* A missing primary, for example, shows only in an alert. */
+static void add_alert(struct summary *s, struct reply *alert)
+{
+    char key[SERVICE_NAME_MAX + 1];
+    CSTR_COPY(key, reply_field_text(alert, "service", ""));
+    if (kv_find(&s->alerted, label_fold(key, key)) != NULL || kv_set(&s->alerted, key, "", 1) == 0) {
+        struct kv_entry *e = kv_find(&s->alerted, key);
+        bool is_critical = strcmp(reply_field_text(alert, "severity", ""), "critical") == 0;
+        e->mark = is_critical || e->mark == NOT_HEALTHY ? NOT_HEALTHY : PARTLY_HEALTHY;
+    }
+    if (s->alerts.n < ALERTS_SHOWN)
+        reply_append(&s->alerts, alert);
+}
+
+static void add_service(struct summary *s, struct reply *service)
+{
+    char key[SERVICE_NAME_MAX + 1];
+    CSTR_COPY(key, reply_field_text(service, "name", "?"));
+    const struct kv_entry *e = kv_find(&s->alerted, label_fold(key, key));
+    enum health by_alerts = e != NULL ? e->mark : HEALTHY;
+    enum health by_instances = health_by_instances(service);
+    s->n_by_health[MAX(by_alerts, by_instances)]++;
+    s->n_listed++;
+}
+
+static void add_vanished(struct summary *s, struct reply *service)
+{
+    s->n_vanished++;
 }
 
 /* Uses one connection, because each new one would wait again for a server that is down. Returns false if it fails. */
 static bool fetch_details(struct summary *s, const struct cli *cli)
 {
-    const struct {
+    static const struct {
         const char *command;
-        struct reply *reply;
-    } requests[] = {{"NODES", &s->nodes}, {"LIST", &s->services}, {"EXPLAIN", &s->vanished}, {"ALERTS", &s->alerts}};
+        void (*add)(struct summary *s, struct reply *item);
+    } requests[] = {{"NODES", add_node}, {"ALERTS", add_alert}, {"LIST", add_service}, {"EXPLAIN", add_vanished}};
     struct client c;
     struct err e;
     client_init(&c, &cli->client);
     bool has_details = client_open(&c, &e) == 0;
-    for (size_t i = 0; has_details && i < ARRAY_LEN(requests); i++)
-        has_details = fetch_list(&c, requests[i].command, requests[i].reply);
+    for (size_t i = 0; has_details && i < ARRAY_LEN(requests); i++) {
+        struct pager list;
+        pager_call(&list, &c, &requests[i].command, 1, 0);
+        for (struct reply *item; (item = pager_next(&list)) != NULL;)
+            requests[i].add(s, item);
+        has_details = pager_fini(&list) == 0;
+    }
     client_close(&c);
     return has_details;
 }
@@ -343,6 +321,7 @@ static bool fetch_details(struct summary *s, const struct cli *cli)
 void status_summary_write(const struct cli *cli, const char *info, struct buf *out)
 {
     struct summary s = {.info = info, .out = out};
+    kv_init(&s.alerted);
     bool has_details = fetch_details(&s, cli);
     write_server(&s, cli);
     write_nodes(&s);
@@ -366,8 +345,7 @@ void status_summary_write(const struct cli *cli, const char *info, struct buf *o
                   "`rollcall status all` or `rollcall status SECTION` for all details.\n");
 
     reply_fini(&s.nodes);
-    reply_fini(&s.services);
-    reply_fini(&s.vanished);
+    kv_fini(&s.alerted);
     reply_fini(&s.alerts);
     buf_fini(&s.line);
 }

@@ -18,21 +18,23 @@
 /* The elements of a frame. A "live" frame has no object. */
 enum { FRAME_TYPE, FRAME_NUMBER, FRAME_OBJECT };
 
+static const char *const remembered[] = {"service", "id", "new", "address"};
+
 struct printed_instance {
     struct map_node node; /* The hash stands for the service and the ID. */
-    struct reply change;  /* the latest */
-    bool is_missing;      /* from the current snapshot, so far */
+    int64_t port;
+    bool is_missing; /* from the current snapshot, so far */
+    char texts[];    /* the `remembered` fields of the latest change, each with a NUL */
 };
 
 static void forget(struct stream *s, struct printed_instance *p)
 {
     map_remove(&s->instances, &p->node);
-    reply_fini(&p->change);
     free(p);
 }
 
-/* Takes over the change of an instance, unless that is a removal. */
-static void remember(struct stream *s, struct reply *change)
+/* Keeps what print_absent needs of the change of an instance, unless that is a removal. */
+static void remember(struct stream *s, const struct reply *change)
 {
     char key[SERVICE_NAME_MAX + INSTANCE_ID_MAX + 2];
     snprintf(key, sizeof(key), "%s %s", reply_field_text(change, "service", ""), reply_field_text(change, "id", ""));
@@ -42,9 +44,15 @@ static void remember(struct stream *s, struct reply *change)
         forget(s, p);
     if (strcmp(reply_field_text(change, "new", "none"), "none") == 0)
         return;
-    p = xcalloc(1, sizeof(*p));
-    p->change = *change;
-    *change = (struct reply){.type = REPLY_NULL};
+    struct buf texts = {0};
+    for (size_t i = 0; i < ARRAY_LEN(remembered); i++) {
+        buf_puts(&texts, reply_field_text(change, remembered[i], "?"));
+        buf_putc(&texts, '\0');
+    }
+    p = xcalloc(1, sizeof(*p) + texts.len);
+    p->port = reply_field_number(change, "port", 0);
+    memcpy(p->texts, texts.data, texts.len);
+    buf_fini(&texts);
     map_insert(&s->instances, &p->node, hash);
 }
 
@@ -53,18 +61,20 @@ static struct reply text_item(const char *text)
     return (struct reply){.type = REPLY_TEXT, .text = (char *)(uintptr_t)text, .len = strlen(text)};
 }
 
-/* Prints the removal of an instance whose latest change was `last`. */
-static int print_absent(const struct stream *s, const struct reply *last, int64_t revision)
+static int print_absent(const struct stream *s, const struct printed_instance *p, int64_t revision)
 {
+    const char *id = strchr(p->texts, '\0') + 1;
+    const char *state = strchr(id, '\0') + 1;
+    const char *address = strchr(state, '\0') + 1;
     struct reply items[] = {
         text_item("revision"), {.type = REPLY_NUMBER, .number = revision},
         text_item("kind"),     text_item("absent"),
-        text_item("service"),  text_item(reply_field_text(last, "service", "?")),
-        text_item("id"),       text_item(reply_field_text(last, "id", "?")),
-        text_item("old"),      text_item(reply_field_text(last, "new", "?")),
+        text_item("service"),  text_item(p->texts),
+        text_item("id"),       text_item(id),
+        text_item("old"),      text_item(state),
         text_item("new"),      text_item("none"),
-        text_item("address"),  text_item(reply_field_text(last, "address", "?")),
-        text_item("port"),     {.type = REPLY_NUMBER, .number = reply_field_number(last, "port", 0)},
+        text_item("address"),  text_item(address),
+        text_item("port"),     {.type = REPLY_NUMBER, .number = p->port},
         text_item("time_us"),  {.type = REPLY_NUMBER, .number = (int64_t)clock_wall_us()},
     };
     const struct reply change = {.type = REPLY_LIST, .is_map = true, .items = items, .n = ARRAY_LEN(items)};
@@ -86,7 +96,7 @@ static int end_snapshot(struct stream *s, int64_t revision)
     MAP_FOR_EACH_SAFE (struct printed_instance, p, &s->instances, node) {
         if (!p->is_missing || status != CLI_OK)
             continue;
-        status = print_absent(s, &p->change, revision);
+        status = print_absent(s, p, revision);
         forget(s, p);
     }
     return status;

@@ -23,6 +23,8 @@ libclient_a_SOURCES = \
 	src/client/own_address.h \
 	src/client/own_server.c \
 	src/client/own_server.h \
+	src/client/pager.c \
+	src/client/pager.h \
 	src/client/port_request.c \
 	src/client/port_request.h \
 	src/client/reply.c \

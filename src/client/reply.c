@@ -14,7 +14,7 @@
 #include "base/xalloc.h"
 
 #define LINE_MAX_BYTES  65536 /* length limit for a simple string or an error */
-#define FIRST_ITEMS_MAX 64    /* items of a list that are allocated before any has arrived */
+#define FIRST_ITEMS_MAX 128   /* items of a list that are allocated before any has arrived */
 #define CRLF_LEN        2
 #define SHORT_LINE_MAX  21 /* holds a number of 19 characters, CR and a NUL */
 
@@ -245,6 +245,8 @@ int reply_read_head(struct reply_source *s, struct reply *out, size_t *n, struct
     rc = read_number(s, &count, e);
     if (rc != 0 || count < 0)
         return rc;
+    if (count > REPLY_ITEMS_MAX)
+        return err_set(e, ERR_LIMIT, "the reply is too large");
     out->type = REPLY_LIST;
     *n = (size_t)count;
     return 0;
@@ -265,6 +267,19 @@ void reply_trim_padding(struct reply *list)
 {
     while (list->n > 0 && list->items[list->n - 1].type == REPLY_NULL)
         list->n--;
+}
+
+struct reply reply_take(struct reply *r)
+{
+    struct reply taken = *r;
+    *r = (struct reply){.type = REPLY_NULL};
+    return taken;
+}
+
+void reply_append(struct reply *list, struct reply *item)
+{
+    list->items = xreallocarray(list->items, list->n + 1, sizeof(*list->items));
+    list->items[list->n++] = reply_take(item);
 }
 
 void reply_move_items(struct reply *list, struct reply *from)

@@ -45,6 +45,8 @@ int reply_read_head(struct reply_source *s, struct reply *out, size_t *n, struct
 void reply_fini(struct reply *r);
 /* Removes the nulls with which the server pads a long list whose items were removed while it was being sent. */
 void reply_trim_padding(struct reply *list);
+struct reply reply_take(struct reply *r);                  /* moves the value out, and leaves a null */
+void reply_append(struct reply *list, struct reply *item); /* moves the item likewise */
 /* Appends the items of `from`, which may have any type, to `list`, and frees `from`. */
 void reply_move_items(struct reply *list, struct reply *from);
 /* Returns true for an error reply that starts with `code`, such as "NOAUTH". */

@@ -39,7 +39,11 @@ static void write_sources(const struct reply *options, struct buf *out)
 {
     static const char *const headers[] = {"SECTION", "OPTION", "VALUE", "SOURCE", "OVERRIDES", "AUTHOR", NULL};
     static const char *const fields[] = {"section", "key", "value", "source", "overrides", "author"};
-    cli_write_fields(options, headers, fields, out);
+    struct screen_table t;
+    screen_table_begin(&t, headers, screen_has_color());
+    for (size_t i = 0; i < options->n; i++)
+        cli_add_fields(&t, &options->items[i], fields);
+    screen_table_end(&t, out);
 }
 
 /* Prints to stderr what a reader of the settings should know, so that stdout stays a file that can be applied. */

@@ -664,6 +664,7 @@ int cli_cmd_drain(struct cli *cli, struct args *a)
     struct drain_request request = {.scope.start_ms = clock_mono_ms(),
                                     .max_wait_ms = MAX_WAIT_DEFAULT_MS,
                                     .min_healthy_ms = MIN_HEALTHY_DEFAULT_MS};
+    connections_keep(cli);
     int status = parse_options(cli, a, &request);
     bool is_guarded = request.scope.will_wait = request.should_wait && !request.scope.is_forced;
     if (status == CLI_OK && request.host == NULL)

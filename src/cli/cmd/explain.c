@@ -65,6 +65,7 @@ static int request(struct cli *cli, const struct args *a, struct reply *out)
 int cli_cmd_explain(struct cli *cli, struct args *a)
 {
     struct reply explanation;
+    connections_keep(cli);
     int status = cli_check_operands(cli, a, 1, INSTANCE_OPERANDS_MAX);
     if (status != CLI_OK)
         return status;

@@ -1,13 +1,12 @@
 /* rollcall ls lists the services, or the instances and checks of one service. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 #include "base/array.h"
 #include "base/buf.h"
 #include "base/duration.h"
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "cli/cmd/table.h"
 #include "cli/input/endpoint.h"
 #include "cli/input/service.h"
@@ -47,6 +46,12 @@ static void cell_formatted(struct screen_table *t, void (*write)(const struct re
     write(object, &text);
     screen_cell(t, buf_cstr(&text));
     buf_fini(&text);
+}
+
+static void end_table(struct screen_table *t, struct buf *out)
+{
+    t->spills = true;
+    screen_table_end(t, out);
 }
 
 /* ── services ── */
@@ -107,19 +112,19 @@ static void write_issues(const struct reply *service, struct buf *out)
     }
 }
 
-static void write_services(const struct reply *services, struct buf *out)
+static void write_services(const struct packed_list *services, struct buf *out)
 {
     static const char *const headers[] = {"SERVICE", "SERVED", "REGISTERED", "ISSUES", NULL};
     struct screen_table t;
     screen_table_begin(&t, headers, false);
     for (size_t i = 0; i < services->n; i++) {
-        const struct reply *service = &services->items[i];
+        const struct reply *service = packed_get(services, i);
         screen_cell(&t, reply_field_text(service, "name", "?"));
         screen_cell_number(&t, reply_field_number(service, "served", 0));
         screen_cell_number(&t, reply_field_number(service, "registered", 0));
         cell_formatted(&t, write_issues, service);
     }
-    screen_table_end(&t, out);
+    end_table(&t, out);
 }
 
 /* ── instances ── */
@@ -217,24 +222,45 @@ static void write_output(const struct reply *instance, const struct reply *check
     buf_printf(out, "(at least %s old)", duration_format_approx((uint64_t)silent_ms, age));
 }
 
-static bool any_has_tag(const struct reply *instances, const char *tag)
+static bool any_has_tag(const struct packed_list *instances, const char *tag)
 {
     for (size_t i = 0; i < instances->n; i++)
-        if (cli_lists_label(&instances->items[i], "tags", tag))
+        if (cli_lists_label(packed_get(instances, i), "tags", tag))
             return true;
     return false;
 }
 
+/* Appends the tags of checks that no instance has, with commas between them. */
+static void find_vacant_tags(const struct packed_list *instances, struct buf *out)
+{
+    struct buf tags = {0};
+    for (size_t i = 0; i < instances->n; i++) {
+        const struct reply *checks = reply_field_list(packed_get(instances, i), "checks");
+        for (size_t k = 0; k < checks->n; k++) {
+            const char *tag = reply_field_text(&checks->items[k], "tag", NULL);
+            if (tag != NULL && !cstr_list_contains(buf_cstr(&tags), tag))
+                buf_puts(buf_separate(&tags, ","), tag);
+        }
+    }
+    buf_cstr(&tags); /* terminates the data */
+    for (char *rest = (char *)tags.data; tags.len > 0 && rest != NULL;) {
+        const char *tag = strsep(&rest, ",");
+        if (!any_has_tag(instances, tag))
+            buf_puts(buf_separate(out, ","), tag);
+    }
+    buf_fini(&tags);
+}
+
 /* Returns true if a check's result explains a problem: it does not pass, it is the last word of a silent agent, its
- * instance is unverified, or none of the `instances` has its tag. */
-static bool explains_problem(const struct reply *instances, const struct reply *instance, const struct reply *check)
+ * instance is unverified, or no instance has its tag. */
+static bool explains_problem(const char *vacant_tags, const struct reply *instance, const struct reply *check)
 {
     const char *tag = reply_field_text(check, "tag", "");
     bool is_unverified = finding_parse(reply_field_text(instance, "finding", "")) == FINDING_UNVERIFIED;
     if (reply_field_number(instance, "silent_ms", -1) >= 0 || is_unverified)
         return true;
     if (tag[0] != '\0')
-        return !any_has_tag(instances, tag);
+        return cstr_list_contains(vacant_tags, tag);
     return strcmp(check_summary(instance, check), "passing") != 0;
 }
 
@@ -248,9 +274,9 @@ static void add_check_row(struct screen_table *t, const char *id, const char *st
     screen_cell(t, detail);
 }
 
-/* Adds rows for the problems of one of the `instances`: its address, its lease and its checks. With `has_all_checks`,
+/* Adds rows for the problems of an instance: its address, its lease and its checks. With `has_all_checks`,
  * every check gets a row. */
-static void add_check_rows(struct screen_table *t, const struct reply *instances, const struct reply *instance,
+static void add_check_rows(struct screen_table *t, const char *vacant_tags, const struct reply *instance,
                            bool has_all_checks)
 {
     const char *id = reply_field_text(instance, "id", "?");
@@ -275,7 +301,7 @@ static void add_check_rows(struct screen_table *t, const struct reply *instances
 
     for (size_t k = is_from_consul ? 1 : 0; k < checks->n; k++) { /* The first then only repeats the state. */
         const struct reply *check = &checks->items[k];
-        if (!has_all_checks && !explains_problem(instances, instance, check))
+        if (!has_all_checks && !explains_problem(vacant_tags, instance, check))
             continue;
         struct buf output = {0};
         write_output(instance, check, &output);
@@ -285,23 +311,26 @@ static void add_check_rows(struct screen_table *t, const struct reply *instances
 }
 
 /* Writes a table of check results, overdue renewals and host name resolution errors. */
-static void write_checks(const struct reply *instances, bool has_all_checks, struct buf *out)
+static void write_checks(const struct packed_list *instances, bool has_all_checks, struct buf *out)
 {
     struct screen_table t;
+    struct buf vacant_tags = {0};
+    find_vacant_tags(instances, &vacant_tags);
     screen_table_init(&t, 4, screen_has_color());
     for (size_t i = 0; i < instances->n; i++)
-        add_check_rows(&t, instances, &instances->items[i], has_all_checks);
+        add_check_rows(&t, buf_cstr(&vacant_tags), packed_get(instances, i), has_all_checks);
+    buf_fini(&vacant_tags);
     if (t.n_cells > 0)
         buf_putc(out, '\n');
-    screen_table_end(&t, out);
+    end_table(&t, out);
 }
 
 /* Writes a sentence for each instance that has a finding, which is the reason for its grade. */
-static void write_findings(const struct reply *instances, struct buf *out)
+static void write_findings(const struct packed_list *instances, struct buf *out)
 {
     const char *separator = "\n";
     for (size_t i = 0; i < instances->n; i++) {
-        const struct reply *instance = &instances->items[i];
+        const struct reply *instance = packed_get(instances, i);
         const char *finding = reply_field_text(instance, "finding_text", NULL);
         if (finding == NULL)
             continue;
@@ -316,19 +345,20 @@ static void write_findings(const struct reply *instances, struct buf *out)
             buf_puts(out, " is served for lack of better instances, although ");
         screen_text(out, finding);
         buf_puts(out, ".\n");
+        screen_spill(out);
     }
 }
 
 /* Names the instances that have no check, not even that of their port. */
-static void write_unchecked(const struct reply *instances, struct buf *out)
+static void write_unchecked(const struct packed_list *instances, struct buf *out)
 {
     struct buf ids = {0};
     size_t n = 0;
     for (size_t i = 0; i < instances->n; i++) {
-        if (reply_field_list(&instances->items[i], "checks")->n > 0 || ++n > UNCHECKED_IDS_MAX)
+        if (reply_field_list(packed_get(instances, i), "checks")->n > 0 || ++n > UNCHECKED_IDS_MAX)
             continue;
         buf_separate(&ids, ", ");
-        screen_text(&ids, reply_field_text(&instances->items[i], "id", "?"));
+        screen_text(&ids, reply_field_text(packed_get(instances, i), "id", "?"));
     }
     if (n > UNCHECKED_IDS_MAX)
         buf_printf(&ids, " and %zu more", n - UNCHECKED_IDS_MAX);
@@ -338,10 +368,10 @@ static void write_unchecked(const struct reply *instances, struct buf *out)
 }
 
 /* Returns true if any instance of the list has a string in this field. */
-static bool has_field(const struct reply *list, const char *name)
+static bool has_field(const struct packed_list *list, const char *name)
 {
     for (size_t i = 0; i < list->n; i++)
-        if (reply_field_text(&list->items[i], name, NULL) != NULL)
+        if (reply_field_text(packed_get(list, i), name, NULL) != NULL)
             return true;
     return false;
 }
@@ -392,29 +422,29 @@ static void write_regions(const struct reply *regions, struct buf *out)
         cell_formatted(&t, write_shares, region);
     }
     buf_putc(out, '\n');
-    screen_table_end(&t, out);
+    end_table(&t, out);
 }
 
 /* Asks the server for the service's overrides, and adds a line if its answer mode is overridden. */
 static void write_answer_override(const struct cli *cli, const char *service, struct buf *out)
 {
-    struct reply overrides;
-    cli_fetch_optional(cli, "OVERRIDE", service, &overrides);
-    for (size_t i = 0; i < overrides.n; i++) {
-        const char *answer = reply_field_text(&overrides.items[i], "answer", NULL);
+    struct pager overrides;
+    cli_list(cli, (const char *const[]){"OVERRIDE", service}, 2, &overrides);
+    for (const struct reply *item; (item = pager_next(&overrides)) != NULL;) {
+        const char *answer = reply_field_text(item, "answer", NULL);
         if (answer == NULL)
             continue;
         buf_puts(out, "\nanswer: ");
         screen_text(out, answer);
         buf_puts(out, " (overrides the configuration)\n");
     }
-    reply_fini(&overrides);
+    connection_finish(cli, &overrides);
 }
 
 /* Writes the table of a service's instances, followed by any override of its answer mode, the check results and the
  * regions; two further requests fetch these details. Adds the columns REGION and SOURCE if any instance has one, and a
  * NODE column with the lease owner in a cluster. */
-static void write_instances(const struct cli *cli, const struct ls_request *request, const struct reply *list,
+static void write_instances(const struct cli *cli, const struct ls_request *request, const struct packed_list *list,
                             bool is_cluster, struct buf *out)
 {
     const char *service = request->service.name;
@@ -435,7 +465,7 @@ static void write_instances(const struct cli *cli, const struct ls_request *requ
     cli_fetch_optional(cli, "REGIONS", service, &regions);
     screen_table_begin(&t, headers, screen_has_color());
     for (size_t i = 0; i < list->n; i++) {
-        const struct reply *instance = &list->items[i];
+        const struct reply *instance = packed_get(list, i);
         screen_cell(&t, reply_field_text(instance, "id", "?"));
         cell_formatted(&t, write_endpoint, instance);
         cell_formatted(&t, write_state, instance);
@@ -450,7 +480,7 @@ static void write_instances(const struct cli *cli, const struct ls_request *requ
         if (has_source)
             screen_cell(&t, reply_field_text(instance, "source", ""));
     }
-    screen_table_end(&t, out);
+    end_table(&t, out);
 
     write_answer_override(cli, service, out);
     write_checks(list, request->has_all_checks, out);
@@ -496,13 +526,13 @@ static void write_cause(const struct reply *instance, struct buf *out)
         buf_printf(out, ": %s", output);
 }
 
-static void write_host(const struct reply *instances, struct buf *out)
+static void write_host(const struct packed_list *instances, struct buf *out)
 {
     static const char *const headers[] = {"SERVICE", "ID", "ADDRESS", "PORT", "STATE", "REASON", NULL};
     struct screen_table t;
     screen_table_begin(&t, headers, screen_has_color());
     for (size_t i = 0; i < instances->n; i++) {
-        const struct reply *instance = &instances->items[i];
+        const struct reply *instance = packed_get(instances, i);
         screen_cell(&t, reply_field_text(instance, "service", "?"));
         screen_cell(&t, reply_field_text(instance, "id", "?"));
         screen_cell(&t, reply_field_text(instance, "address", "?"));
@@ -510,26 +540,21 @@ static void write_host(const struct reply *instances, struct buf *out)
         screen_cell(&t, reply_field_text(instance, "state", "?"));
         cell_formatted(&t, write_cause, instance);
     }
-    screen_table_end(&t, out);
+    end_table(&t, out);
 }
 
-static void write_overrides(const struct reply *overrides, struct buf *out)
+static void write_overrides(const struct packed_list *overrides, struct buf *out)
 {
     static const char *const headers[] = {"SERVICE", "ID", "WEIGHT", "PRIORITY", "ANSWER", "HOST", "REASON", NULL};
     static const char *const fields[] = {"service", "id", "weight", "priority", "answer", "host", "reason"};
-    cli_write_fields(overrides, headers, fields, out);
+    struct screen_table t;
+    screen_table_begin(&t, headers, screen_has_color());
+    for (size_t i = 0; i < overrides->n; i++)
+        cli_add_fields(&t, packed_get(overrides, i), fields);
+    end_table(&t, out);
 }
 
 /* ── command ── */
-
-/* Fetches the services that are no longer registered because their last instance failed, and appends them to `list`, as
- * the HTTP API does. Leaves the list unchanged on failure. */
-static void append_expired(const struct cli *cli, struct reply *list)
-{
-    struct reply down;
-    cli_fetch_optional(cli, "EXPLAIN", NULL, &down);
-    reply_move_items(list, &down);
-}
 
 static void request_host(struct ls_request *request, const char *text)
 {
@@ -581,33 +606,46 @@ static int parse_request(struct cli *cli, struct args *a, struct ls_request *out
     return out->has_all_checks ? cli_usage(cli, "--checks needs a service") : CLI_OK;
 }
 
-/* Removes the instances that have `label` neither as their ID nor as a tag. */
-static void keep_labelled(struct reply *instances, const char *label)
+static bool has_label(const struct reply *instance, const char *label)
 {
-    size_t n_kept = 0;
-    for (size_t i = 0; i < instances->n; i++) {
-        struct reply *instance = &instances->items[i];
-        if (label_equal(reply_field_text(instance, "id", ""), label) || cli_lists_label(instance, "tags", label))
-            instances->items[n_kept++] = *instance;
-        else
-            reply_fini(instance);
-    }
-    instances->n = n_kept;
+    return label_equal(reply_field_text(instance, "id", ""), label) || cli_lists_label(instance, "tags", label);
 }
 
-/* Orders services by their name, and instances and overrides by their service and ID. Drained hosts come last. */
-static int compare_items(const void *a, const void *b)
+/* Adds the requested items to `out`, sorted. */
+static int fetch(const struct cli *cli, const struct ls_request *request, struct packed_list *out)
 {
-    static const char *const fields[] = {"name", "host", "service", "id"};
-    int order = 0;
-    for (size_t i = 0; i < ARRAY_LEN(fields) && order == 0; i++)
-        order = strcasecmp(reply_field_text(a, fields[i], ""), reply_field_text(b, fields[i], ""));
-    return order;
+    const char *label = request->service.label;
+    struct pager list;
+    cli_list(cli, request->argv, request->argc, &list);
+    for (const struct reply *item; (item = pager_next(&list)) != NULL;)
+        if (label[0] == '\0' || has_label(item, label))
+            packed_add(out, item);
+    int status = cli_end_list(cli, request->argv[0], &list);
+    if (status != CLI_OK)
+        return status;
+
+    if (request->kind == LS_SERVICES) { /* As in the HTTP API, those whose last instance has failed are listed too. */
+        cli_list(cli, (const char *const[]){"EXPLAIN"}, 1, &list);
+        packed_add_all(out, &list);
+        connection_finish(cli, &list);
+    }
+    packed_sort(out);
+    return CLI_OK;
+}
+
+static void write_json(const struct packed_list *list, struct buf *out)
+{
+    buf_putc(out, '[');
+    for (size_t i = 0; i < list->n; i++) {
+        json_list_item(out, i, packed_get(list, i));
+        screen_spill(out);
+    }
+    buf_puts(out, "]\n");
 }
 
 /* Appends the table for the kind of request. For an empty list of services or instances, prints a note to stderr
  * instead. The table of instances makes further requests to the server. */
-static void write_text(const struct cli *cli, const struct ls_request *request, const struct reply *list,
+static void write_text(const struct cli *cli, const struct ls_request *request, const struct packed_list *list,
                        bool is_cluster, struct buf *out)
 {
     if (list->n == 0 && request->operand != NULL) {
@@ -637,33 +675,20 @@ static void write_text(const struct cli *cli, const struct ls_request *request, 
 int cli_cmd_ls(struct cli *cli, struct args *a)
 {
     struct ls_request request;
-    struct reply list;
+    struct packed_list list = {0};
     struct buf out = {0};
-    bool is_cluster = false;
 
+    connections_keep(cli);
     int status = parse_request(cli, a, &request);
-    if (status != CLI_OK)
-        return status;
+    if (status == CLI_OK)
+        status = fetch(cli, &request, &list);
+    bool is_cluster = status == CLI_OK && request.kind == LS_INSTANCES && list.n > 0 &&
+                      owners_fetch(cli, request.service.name, &list);
 
-    status = cli_request(cli, request.argv, request.argc, REPLY_LIST, &list);
-    if (status != CLI_OK)
-        return status;
-    reply_trim_padding(&list);
-
-    if (request.kind == LS_SERVICES)
-        append_expired(cli, &list);
-    if (request.service.label[0] != '\0')
-        keep_labelled(&list, request.service.label);
-    if (request.kind == LS_INSTANCES && list.n > 0)
-        is_cluster = owners_fetch(cli, request.service.name, &list);
-    if (list.n > 1)
-        qsort(list.items, list.n, sizeof(*list.items), compare_items);
-
-    if (cli->is_json)
-        json_list(&out, &list);
-    else
+    if (status == CLI_OK && cli->is_json)
+        write_json(&list, &out);
+    else if (status == CLI_OK)
         write_text(cli, &request, &list, is_cluster, &out);
-    status = cli_print(&out);
-    reply_fini(&list);
-    return status;
+    packed_fini(&list);
+    return status == CLI_OK ? cli_print(&out) : status;
 }

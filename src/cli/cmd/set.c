@@ -78,6 +78,7 @@ int cli_cmd_set(struct cli *cli, struct args *a)
             return cli_usage(cli, "--%s may be given only once", row->name);
         else
             values[row->key] = a->value;
+    connections_keep(cli);
     struct instance_operand target = {.has_id = false};
     int status = cli_check_operands(cli, a, 1, INSTANCE_OPERANDS_MAX);
     if (status == CLI_OK)

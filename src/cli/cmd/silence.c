@@ -37,16 +37,14 @@ static void write_table(const struct reply *silences, struct buf *out)
  * nothing. This is no error, as the service may register later. Skips a pattern. */
 static void warn_if_unregistered(struct cli *cli, const char *service)
 {
-    const char *argv[3];
-    struct reply instances;
+    struct pager instances;
     bool is_pattern = strpbrk(service, "*?[") != NULL;
     if (is_pattern)
         return;
-    if (cli_request(cli, argv, client_list_request(service, argv), REPLY_LIST, &instances) != CLI_OK)
-        return;
-    if (instances.n == 0)
+    cli_list_service(cli, service, false, &instances);
+    bool is_empty = pager_next(&instances) == NULL;
+    if (cli_end_list(cli, "LIST", &instances) == CLI_OK && is_empty)
         fprintf(stderr, "warning: service %s has no registered instances\n", service);
-    reply_fini(&instances);
 }
 
 int cli_cmd_silence(struct cli *cli, struct args *a)

@@ -168,18 +168,16 @@ static void add_served(const struct doctor *d, struct buf *expected)
     if (d->info.len == 0)
         return; /* only DNS is available, as with --dns */
     char name[DOCTOR_NAME_MAX];
-    const char *argv[3];
-    struct reply list;
-    (void)cli_ask(&d->cli->client, argv, client_list_request(doctor_service_label(d, name), argv), &list, NULL);
-    for (size_t i = 0; i < list.n; i++) {
-        const struct reply *instance = &list.items[i];
+    struct pager list;
+    cli_list_service(d->cli, doctor_service_label(d, name), false, &list);
+    for (const struct reply *instance; (instance = pager_next(&list)) != NULL;) {
         if (!reply_field_is_true(instance, "served"))
             continue;
         add_addresses(reply_field(instance, "address"), expected);
         add_addresses(reply_field(instance, "resolved"), expected);
         add_addresses(reply_field(instance, "region_addresses"), expected);
     }
-    reply_fini(&list);
+    connection_finish(d->cli, &list);
 }
 
 /* Returns true if rollcalld serves the address, that is, if it is a line of `expected`. If only DNS is available (no

@@ -143,18 +143,17 @@ static void set_service(struct doctor *d, const char *name)
  * unchanged if LIST fails or no instance is served. */
 static void choose_service(struct doctor *d, struct client *c)
 {
-    struct reply list;
+    struct pager list;
     int64_t max_served = 0;
-    if (client_call(c, (const char *const[]){"LIST"}, 1, &list, NULL) != 0)
-        return;
-    for (size_t i = 0; list.type == REPLY_LIST && i < list.n; i++) {
-        int64_t served = reply_field_number(&list.items[i], "served", 0);
+    pager_call(&list, c, (const char *const[]){"LIST"}, 1, 0);
+    for (const struct reply *service; (service = pager_next(&list)) != NULL;) {
+        int64_t served = reply_field_number(service, "served", 0);
         if (served <= max_served)
             continue;
         max_served = served;
-        set_service(d, reply_field_text(&list.items[i], "name", ""));
+        set_service(d, reply_field_text(service, "name", ""));
     }
-    reply_fini(&list);
+    pager_fini(&list);
 }
 
 int doctor_fetch_info(struct client *c, struct buf *out, struct err *e)

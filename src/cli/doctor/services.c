@@ -63,26 +63,27 @@ static bool is_all_drained(const struct reply *states)
 
 /* Warns of the first few services in which nothing works or an address may refuse, and of any failure in the one that
  * the user has named. */
-static void check_health(struct doctor *d, const struct reply *services, const char *requested)
+static void check_health(struct doctor *d, const struct packed_list *services, const char *requested)
 {
     unsigned n_warnings = 0, n_address_warnings = 0;
     for (size_t i = 0; i < services->n; i++) {
-        const struct reply *states = reply_field_list(&services->items[i], "states");
-        const char *name = reply_field_text(&services->items[i], "name", "");
+        const struct reply *service = packed_get(services, i);
+        const struct reply *states = reply_field_list(service, "states");
+        const char *name = reply_field_text(service, "name", "");
         bool is_requested = label_equal(name, requested);
-        bool is_served = reply_field_number(&services->items[i], "served", 0) > 0;
+        bool is_served = reply_field_number(service, "served", 0) > 0;
 
-        if (reply_field(&services->items[i], "withheld") != NULL)
+        if (reply_field(service, "withheld") != NULL)
             doctor_report(d, DOCTOR_ERROR, "%s has crashed the server, and its names get SERVFAIL; see rollcall alerts",
                           name);
         if (is_all_drained(states))
             doctor_report(d, DOCTOR_WARNING, "all instances of %s are drained; see rollcall explain %s", name, name);
 
-        const char *finding = find_address_problem(&services->items[i]);
+        const char *finding = find_address_problem(service);
         if (finding != NULL && (is_requested || n_address_warnings++ < FAILING_SERVICES_MAX))
             report_address_problem(d, name, finding);
 
-        if (reply_field_number(states, "critical", 0) <= reply_field_number(&services->items[i], "closed", 0))
+        if (reply_field_number(states, "critical", 0) <= reply_field_number(service, "closed", 0))
             continue;
         if (reply_field(states, "passing") != NULL || reply_field(states, "warning") != NULL) {
             if (is_requested)
@@ -94,11 +95,12 @@ static void check_health(struct doctor *d, const struct reply *services, const c
 }
 
 /* Warns of each service that a static name keeps out of DNS. One with a dot in its name is not meant to be there. */
-static void check_hidden(struct doctor *d, const struct reply *services)
+static void check_hidden(struct doctor *d, const struct packed_list *services)
 {
     for (size_t i = 0; i < services->n; i++) {
-        const char *name = reply_field_text(&services->items[i], "name", "");
-        if (reply_field(&services->items[i], "hidden") == NULL || !service_name_is_in_dns(name))
+        const struct reply *service = packed_get(services, i);
+        const char *name = reply_field_text(service, "name", "");
+        if (reply_field(service, "hidden") == NULL || !service_name_is_in_dns(name))
             continue;
         doctor_report(d, DOCTOR_WARNING,
                       "the service %s is hidden by a static name; remove the A, AAAA, CNAME, NS or DNAME records of "
@@ -108,12 +110,12 @@ static void check_hidden(struct doctor *d, const struct reply *services)
 }
 
 /* Gives the spelling for URLs of the requested name or, without one, of the first service that needs it. */
-static void check_names(struct doctor *d, const struct reply *services, const char *requested)
+static void check_names(struct doctor *d, const struct packed_list *services, const char *requested)
 {
     char note[URL_NOTE_MAX];
     bool has_note = registration_url_note(requested, note);
     for (size_t i = 0; requested[0] == '\0' && !has_note && i < services->n; i++)
-        has_note = registration_url_note(reply_field_text(&services->items[i], "name", ""), note);
+        has_note = registration_url_note(reply_field_text(packed_get(services, i), "name", ""), note);
     if (has_note)
         doctor_report(d, DOCTOR_OK, "%s", note);
 }
@@ -134,13 +136,17 @@ void doctor_services(struct doctor *d)
 {
     char label[DOCTOR_NAME_MAX];
     const char *requested = d->requested_name != NULL ? doctor_service_label(d, label) : "";
-    struct reply services = {.type = REPLY_NULL};
-    if (d->info.len > 0)
-        cli_fetch_optional(d->cli, "LIST", NULL, &services);
+    struct packed_list services = {0};
+    if (d->info.len > 0) {
+        struct pager list;
+        cli_list_service(d->cli, NULL, false, &list);
+        packed_add_all(&services, &list);
+        connection_finish(d->cli, &list);
+    }
     if (d->root[0] == '\0')
         check_agent(d);
     check_hidden(d, &services);
     check_health(d, &services, requested);
     check_names(d, &services, requested);
-    reply_fini(&services);
+    packed_fini(&services);
 }

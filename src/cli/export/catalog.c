@@ -14,6 +14,7 @@
 #include "base/array.h"
 #include "base/minmax.h"
 #include "base/xalloc.h"
+#include "client/pager.h"
 
 #define BATCH_SIZE      64   /* pipelined LIST requests; few enough to fit into any socket buffer */
 #define ITEMS_MAX       1024 /* items per list attribute; a REGISTER cannot have more arguments */
@@ -289,14 +290,15 @@ static int compare_ids(const void *a, const void *b)
     return (int)x->ordinal - (int)y->ordinal;
 }
 
-/* Receives the header of a LIST reply, and sets *n to the number of items that follow. */
-static int receive_list_head(struct client *c, size_t *n, struct err *e)
+/* Frees a reply to LIST. Returns `rc`, which is the result of handling its items, or else why it has failed. */
+static int end_list(struct pager *list, int rc, struct err *e)
 {
-    struct reply r;
-    int rc = client_receive_head(c, &r, n, e);
-    if (rc != 0)
-        return rc;
-    return reply_expect(&r, REPLY_LIST, "LIST", e); /* The head of a list owns nothing. */
+    if (rc == 0 && list->error.code != 0)
+        rc = err_set(e, list->error.code, "%s", list->error.text);
+    if (rc == 0)
+        rc = reply_expect(&list->first, REPLY_LIST, "LIST", e);
+    pager_fini(list);
+    return rc;
 }
 
 /* Returns false if the instance lacks the tag. Otherwise gives it the records of the tag's name in the service's name,
@@ -338,8 +340,6 @@ static int add_copy(const struct reply *item, unsigned ordinal, const char *serv
 static int add_instance(const struct reply *item, const char *service, const struct catalog_reader *reader,
                         struct collection *into, struct err *e)
 {
-    if (item->type == REPLY_NULL) /* removed while the server was streaming the list */
-        return 0;
     const struct reply *resolved = reply_field(item, "resolved");
     if (!reader->resolves_hosts || resolved == NULL)
         return add_copy(item, 0, service, reader, into, e);
@@ -359,22 +359,15 @@ static int add_instance(const struct reply *item, const char *service, const str
 static int read_service(struct client *c, const char *name, const struct catalog_reader *reader,
                         struct collection *scratch, struct err *e)
 {
-    size_t n;
-    int rc = receive_list_head(c, &n, e);
+    struct pager list;
+    int rc = 0;
+    collection_reset(scratch);
+    pager_receive(&list, c, 0);
+    for (const struct reply *item; rc == 0 && (item = pager_next(&list)) != NULL;)
+        rc = add_instance(item, name, reader, scratch, e);
+    rc = end_list(&list, rc, e);
     if (rc != 0)
         return rc;
-
-    collection_reset(scratch);
-    for (size_t i = 0; i < n; i++) {
-        struct reply item;
-        rc = client_receive(c, &item, e);
-        if (rc != 0)
-            return rc;
-        rc = add_instance(&item, name, reader, scratch, e);
-        reply_fini(&item);
-        if (rc != 0)
-            return rc;
-    }
 
     if (scratch->n > 0)
         qsort(scratch->items, scratch->n, sizeof(*scratch->items), compare_ids);
@@ -415,30 +408,12 @@ static int compare_names(const void *a, const void *b)
 /* Adds the names of all services that the server lists. */
 static int read_names(struct client *c, struct name_list *names, struct err *e)
 {
-    struct buf request = {0};
-    client_encode(&request, (const char *const[]){"LIST"}, 1);
-    int rc = client_send(c, &request, e);
-    buf_fini(&request);
-    if (rc != 0)
-        return rc;
-
-    size_t n;
-    rc = receive_list_head(c, &n, e);
-    if (rc != 0)
-        return rc;
-
-    for (size_t i = 0; i < n; i++) {
-        struct reply item;
-        rc = client_receive(c, &item, e);
-        if (rc != 0)
-            return rc;
-        if (item.type != REPLY_NULL) /* A service may be removed while the server streams the list. */
-            rc = names_put(names, reply_field_text(&item, "name", ""), e);
-        reply_fini(&item);
-        if (rc != 0)
-            return rc;
-    }
-    return 0;
+    struct pager list;
+    int rc = 0;
+    pager_call(&list, c, (const char *const[]){"LIST"}, 1, 0);
+    for (const struct reply *item; rc == 0 && (item = pager_next(&list)) != NULL;)
+        rc = names_put(names, reply_field_text(item, "name", ""), e);
+    return end_list(&list, rc, e);
 }
 
 /* Sorts by normalized name and removes duplicates. */

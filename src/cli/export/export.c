@@ -82,6 +82,12 @@ static const char *why_not_in_dns(const struct catalog_service *s)
     return NULL;
 }
 
+static void spill(struct format_run *f)
+{
+    output_write(&CONTAINER_OF(f, struct export_job, run)->output, f->out->data, f->out->len);
+    buf_reset(f->out);
+}
+
 /* Called for each service read. Formats and counts it, appends the text to the temporary file, and updates the progress
  * display. Formats with DNS names skip a service that is not in DNS, with a warning. Returns 0. */
 static int write_service(void *arg, const struct catalog_service *s, struct err *e)
@@ -98,8 +104,7 @@ static int write_service(void *arg, const struct catalog_service *s, struct err 
     job->n_without_port = 0;
     count_served(job, s);
     job->x->format->service(&job->run, s);
-    output_write(&job->output, job->text.data, job->text.len);
-    buf_reset(&job->text);
+    spill(&job->run);
     if (job->run.n_instances < job->x->expected)
         screen_progress(job->run.n_instances, job->x->expected);
     return 0;
@@ -289,8 +294,8 @@ int export_write(struct export *x, struct client *c, enum export_outcome *outcom
 {
     struct export_job job = {.x = x};
     char txt_meta[CONFIG_TXT_META_MAX + 1] = "";
-    job.run =
-        (struct format_run){.options = &x->options, .txt_meta = txt_meta, .out = &job.text, .warnings = &job.warnings};
+    job.run = (struct format_run){
+        .options = &x->options, .txt_meta = txt_meta, .out = &job.text, .spill = spill, .warnings = &job.warnings};
     int rc = output_begin(&job.output, x->path, x->options.backup != NULL, e);
     if (rc == 0 && x->format == &format_zone)
         rc = read_txt_meta(c, txt_meta, e);

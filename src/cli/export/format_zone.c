@@ -54,6 +54,27 @@ struct zone_group {
 
 /* ── records ── */
 
+/* Removes the new lines that static records hide or replace, and passes on the others. */
+static void finish_lines(struct format_run *f)
+{
+    const char *line = buf_cstr(f->out) + f->n_filtered;
+    f->out->len = f->n_filtered;
+    while (*line != '\0') {
+        char owner[OWNER_MAX], type[sizeof("CNAME")];
+        size_t len = strcspn(line, "\n") + 1;
+        CSTR_COPY_UNTIL(owner, line, "\t");
+        CSTR_COPY_UNTIL(type, strstr(line, "\tIN\t") + strlen("\tIN\t"), "\t");
+        if (!static_records_hide(&f->statics, owner) && !static_records_have(&f->statics, owner, type)) {
+            memmove(f->out->data + f->out->len, line, len);
+            f->out->len += len;
+        }
+        line += len;
+    }
+    if (f->spill != NULL)
+        f->spill(f);
+    f->n_filtered = f->out->len;
+}
+
 static int compare_strings(const void *a, const void *b)
 {
     return strcmp(a, b);
@@ -63,17 +84,17 @@ static int compare_strings(const void *a, const void *b)
  * f->has_underscore if the owner of a written record contains '_'. */
 static void write_addresses(struct format_run *f, const char *owner, struct zone_group g, bool is_v6, unsigned required)
 {
-    char(*addresses)[ADDRESS_TEXT_MAX] = xcalloc(g.n, sizeof(*addresses));
+    char(*addresses)[IP_ADDRESS_TEXT_MAX] = xcalloc(g.n, sizeof(*addresses));
     size_t n_addresses = 0;
     for (const struct zone_member *m = g.members; m < g.members + g.n; m++) {
         /* BIND rejects address records for a tag such as _mongodb._tcp. */
         bool is_srv_only = m->original != NULL && !tag_is_plain_name(m->original);
         if ((m->records & required) == 0 || is_srv_only)
             continue;
-        char *next = addresses[n_addresses];
+        char next[ADDRESS_TEXT_MAX];
         const char *address = is_v6 ? format_v6(m->instance->spec, next) : format_v4(m->instance->spec, next);
         if (address != NULL)
-            n_addresses++;
+            strcpy(addresses[n_addresses++], address);
     }
 
     qsort(addresses, n_addresses, sizeof(*addresses), compare_strings);
@@ -83,6 +104,7 @@ static void write_addresses(struct format_run *f, const char *owner, struct zone
     if (n_addresses > 0 && strchr(owner, '_') != NULL)
         f->has_underscore = true;
     free(addresses);
+    finish_lines(f);
 }
 
 /* Returns "all." if the instance is served only after that prefix, because ID.SERVICE means something else. Otherwise
@@ -108,6 +130,7 @@ static void write_srv(struct format_run *f, const char *owner, struct zone_group
             buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s%s.%s\n", owner, m->instance->spec->priority,
                        srv_weights_scale(&all, m->instance->srv_weight), m->port, prefix, label_fold(target, id),
                        g.service->folded);
+        finish_lines(f);
     }
 }
 
@@ -375,24 +398,6 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
         write_txt(f, owner, i->spec);
 }
 
-/* Removes the lines from offset `start` on that static records hide or replace. */
-static void drop_hidden(struct format_run *f, size_t start)
-{
-    const char *line = buf_cstr(f->out) + start;
-    f->out->len = start;
-    while (*line != '\0') {
-        char owner[OWNER_MAX], type[sizeof("CNAME")];
-        size_t len = strcspn(line, "\n") + 1;
-        CSTR_COPY_UNTIL(owner, line, "\t");
-        CSTR_COPY_UNTIL(type, strstr(line, "\tIN\t") + strlen("\tIN\t"), "\t");
-        if (!static_records_hide(&f->statics, owner) && !static_records_have(&f->statics, owner, type)) {
-            memmove(f->out->data + f->out->len, line, len);
-            f->out->len += len;
-        }
-        line += len;
-    }
-}
-
 /* Writes all records of a service: its own names (in both spellings if it contains '_'), those of its tags and named
  * ports, and those of its instances. */
 static void service(struct format_run *f, const struct catalog_service *s)
@@ -402,7 +407,7 @@ static void service(struct format_run *f, const struct catalog_service *s)
         return;
 
     char lower[FORMAT_TEXT_MAX];
-    size_t start = f->out->len;
+    f->n_filtered = f->out->len;
     write_named(f, s, s->folded);
     if (strcmp(format_lower(s->name, lower), s->folded) != 0)
         write_named(f, s, lower);
@@ -410,7 +415,7 @@ static void service(struct format_run *f, const struct catalog_service *s)
         write_groups(f, s, &group_kinds[k]);
     for (size_t i = 0; i < s->n; i++)
         write_instance(f, s, &s->instances[i]);
-    drop_hidden(f, start);
+    finish_lines(f);
 }
 
 /* Writes the zone's header with the SOA, NS and static records. Leaves spaces for the serial number, and records their

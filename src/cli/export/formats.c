@@ -43,6 +43,8 @@ void format_warn(struct format_run *f, const char *fmt, ...)
 
 void format_begin_json_instance(struct format_run *f)
 {
+    if (f->spill != NULL)
+        f->spill(f);
     if (f->n_instances > 0)
         buf_putc(f->out, ',');
     buf_puts(f->out, "\n  ");

@@ -6,19 +6,19 @@
 
 #include "base/text/cstr.h"
 #include "base/text/host_port.h"
+#include "cli/packed.h"
 
 /* Returns true if the reply to `command` has an item with this host in `field`. Ignores a port there. */
 static bool is_listed(struct cli *cli, const char *command, const char *field, const char *host)
 {
-    struct reply list;
+    struct pager list;
     bool is_found = false;
-    cli_fetch_optional(cli, command, NULL, &list);
-    for (size_t i = 0; i < list.n && !is_found; i++) {
+    cli_list(cli, &command, 1, &list);
+    for (const struct reply *item; !is_found && (item = pager_next(&list)) != NULL;) {
         struct host_port at;
-        is_found =
-            host_port_split(reply_field_text(&list.items[i], field, ""), NULL, &at) && label_equal(at.host, host);
+        is_found = host_port_split(reply_field_text(item, field, ""), NULL, &at) && label_equal(at.host, host);
     }
-    reply_fini(&list);
+    connection_finish(cli, &list);
     return is_found;
 }
 
@@ -39,16 +39,11 @@ static bool is_known_address(struct cli *cli, const char *host)
 /* Sets *has_instance if `key` selects an instance whose address is not `except`, which may be "". */
 static int find_instance(struct cli *cli, const char *key, const char *except, bool *has_instance)
 {
-    struct reply listing;
-    int status = cli_request(cli, (const char *const[]){"HOST", key}, 2, REPLY_LIST, &listing);
-    if (status != CLI_OK)
-        return status;
-
-    reply_trim_padding(&listing);
-    for (size_t i = 0; i < listing.n; i++)
-        *has_instance |= !cstr_list_contains(reply_field_text(&listing.items[i], "address", ""), except);
-    reply_fini(&listing);
-    return CLI_OK;
+    struct pager listing;
+    cli_list(cli, (const char *const[]){"HOST", key}, 2, &listing);
+    for (const struct reply *item; !*has_instance && (item = pager_next(&listing)) != NULL;)
+        *has_instance = !cstr_list_contains(reply_field_text(item, "address", ""), except);
+    return cli_end_list(cli, "HOST", &listing);
 }
 
 /* Gets an agent's TOKEN@HOST in the canonical spelling, which is the same for the successors of a token. */
@@ -61,12 +56,12 @@ static char *keeper_of(const struct reply *agent, char out[ADDRESS_TEXT_MAX])
 }
 
 /* Returns true if an agent at another address has this TOKEN@HOST too, as behind NAT. */
-static bool is_keeper_shared(const struct reply *hosts, const char *keeper, const char *address)
+static bool is_keeper_shared(const struct packed_list *hosts, const char *keeper, const char *address)
 {
     char other[ADDRESS_TEXT_MAX];
     for (size_t i = 0; i < hosts->n; i++)
-        if (strcmp(keeper_of(&hosts->items[i], other), keeper) == 0 &&
-            strcmp(reply_field_text(&hosts->items[i], "address", ""), address) != 0)
+        if (strcmp(keeper_of(packed_get(hosts, i), other), keeper) == 0 &&
+            strcmp(reply_field_text(packed_get(hosts, i), "address", ""), address) != 0)
             return true;
     return false;
 }
@@ -75,13 +70,14 @@ static bool is_keeper_shared(const struct reply *hosts, const char *keeper, cons
  * *is_shared if the latter selects another host too. */
 static int find_agent(struct cli *cli, const char *name, bool is_node, struct host_keys *out, bool *is_shared)
 {
-    struct reply hosts;
-    int status = cli_request(cli, (const char *const[]){"HOSTS"}, 1, REPLY_LIST, &hosts);
-    if (status != CLI_OK)
-        return status;
+    struct packed_list hosts = {0};
+    struct pager list;
+    cli_list(cli, (const char *const[]){"HOSTS"}, 1, &list);
+    packed_add_all(&hosts, &list);
+    int status = cli_end_list(cli, "HOSTS", &list);
 
     for (size_t i = 0; i < hosts.n && status == CLI_OK; i++) {
-        const struct reply *agent = &hosts.items[i];
+        const struct reply *agent = packed_get(&hosts, i);
         const char *address = reply_field_text(agent, "address", "");
         const char *client = reply_field_text(agent, "client", "");
         bool is_on_node = is_node && label_equal(client, name);
@@ -92,10 +88,10 @@ static int find_agent(struct cli *cli, const char *name, bool is_node, struct ho
                               address, name);
         CSTR_COPY(out->items[0], address);
         keeper_of(agent, out->items[1]);
-        *is_shared = is_keeper_shared(&hosts, out->items[1], address);
+        *is_shared = is_keeper_shared(&hosts, out->items[1], out->items[0]);
         out->n = 2;
     }
-    reply_fini(&hosts);
+    packed_fini(&hosts);
     return status;
 }
 

@@ -1,25 +1,19 @@
-/* Finds the instance that a command's operands name. The protocol identifies instances only by service and ID, so the
- * client searches the listings. */
+/* Finds the instance that a command's operands name. The server selects the candidates, and the client ranks them. */
 #include "cli/input/instance.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #include "base/buf.h"
-#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "cli/input/endpoint.h"
 #include "cli/input/service.h"
 #include "client/cmdline/screen.h"
-#include "model/spec/spec.h"
+#include "model/spec/match.h"
 
 #define CANDIDATES_MAX       20 /* listed in an error message */
-#define CONTAINER_ID_LEN     64
 #define CONTAINER_NAME_BYTES "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-"
-
-/* How an instance matches. Only the matches of the highest kind count. */
-enum match_kind { MATCH_NONE, MATCH_CONTAINER, MATCH_STATED_ID, MATCH_EXACT };
 
 /* An instance matches by its ID, its container or its endpoint. A query without any of them matches all. */
 struct instance_query {
@@ -33,19 +27,6 @@ struct instance_query {
 
 /* ── matching ── */
 
-/* Returns true if `text`, which may be a v4,v6 pair, includes all of `wanted`. */
-static bool includes_address(const char *text, const struct address *wanted)
-{
-    struct address address;
-    if (address_parse(text, &address, NULL) != 0)
-        return false;
-    if (wanted->host != NULL)
-        return address.host != NULL && label_equal(address.host, wanted->host);
-    if (wanted->has_v4 && (!address.has_v4 || memcmp(address.v4, wanted->v4, sizeof(address.v4)) != 0))
-        return false;
-    return !wanted->has_v6 || (address.has_v6 && memcmp(address.v6, wanted->v6, sizeof(address.v6)) == 0);
-}
-
 /* Besides the registered address, considers those that `pick` may print: of the host name, and for other regions. */
 static bool has_address(const struct reply *instance, const char *text)
 {
@@ -55,12 +36,12 @@ static bool has_address(const struct reply *instance, const char *text)
     if (address_parse(text, &wanted, NULL) != 0)
         return false;
     for (size_t i = 0; i < resolved->n; i++)
-        if (includes_address(reply_text(&resolved->items[i], ""), &wanted))
+        if (match_address_text(reply_text(&resolved->items[i], ""), &wanted))
             return true;
     for (size_t i = 1; i < by_region->n; i += 2)
-        if (includes_address(reply_text(&by_region->items[i], ""), &wanted))
+        if (match_address_text(reply_text(&by_region->items[i], ""), &wanted))
             return true;
-    return includes_address(reply_field_text(instance, "address", ""), &wanted);
+    return match_address_text(reply_field_text(instance, "address", ""), &wanted);
 }
 
 static bool has_port(const struct reply *instance, const char *text)
@@ -73,21 +54,6 @@ static bool has_port(const struct reply *instance, const char *text)
     return reply_field_number(instance, "port", -1) == port;
 }
 
-/* Accepts the container's name, and its short or full ID. The agent begins the instance's ID with the short one. */
-static bool is_container(const struct reply *instance, const char *text)
-{
-    const char *name = ascii_after_prefix(reply_field_text(instance, "source", ""), SOURCE_CONTAINER);
-    size_t len = strlen(text);
-    if (name == NULL)
-        return false;
-    if (strncmp(name, text, len) == 0 && strcspn(name, " ") == len)
-        return true;
-    const char *id = reply_field_text(instance, "id", "");
-    size_t short_len = strcspn(id, "-");
-    return (len == short_len || len == CONTAINER_ID_LEN) && strspn(text, "0123456789abcdef") == len &&
-           strncmp(id, text, short_len) == 0;
-}
-
 static enum match_kind match(const struct instance_query *s, const struct reply *instance)
 {
     const struct endpoint_operand *at = &s->endpoint;
@@ -96,13 +62,8 @@ static enum match_kind match(const struct instance_query *s, const struct reply 
     if (at->address[0] != '\0' && has_address(instance, at->address) &&
         (at->port[0] == '\0' || has_port(instance, at->port)))
         return MATCH_EXACT;
-    if (cstr_is_empty(s->name))
-        return MATCH_NONE;
-    if (label_equal(reply_field_text(instance, "id", ""), s->name))
-        return MATCH_EXACT;
-    if (label_equal(reply_field_text(instance, "stated_id", ""), s->name))
-        return MATCH_STATED_ID;
-    return is_container(instance, s->name) ? MATCH_CONTAINER : MATCH_NONE;
+    return match_id(cstr_or_empty(s->name), reply_field_text(instance, "id", ""),
+                    reply_field_text(instance, "stated_id", NULL), reply_field_text(instance, "source", NULL));
 }
 
 /* ── searching ── */
@@ -114,59 +75,42 @@ static void add_candidate(struct buf *out, const char *service, const char *id, 
     buf_putc(out, '\n');
 }
 
-/* Records the matches in a reply to LIST SERVICE, and frees the reply. */
-static void search_listing(struct instance_query *s, const char *service, struct reply *instances)
+static void consider(struct instance_query *s, const char *service, const struct reply *instance)
 {
-    reply_trim_padding(instances);
-    for (size_t i = 0; i < instances->n; i++) {
-        const struct reply *instance = &instances->items[i];
-        const char *id = reply_field_text(instance, "id", "");
-        bool is_printable = stored_service_name_check(service, NULL) == 0 && instance_id_check(id, NULL) == 0;
-        enum match_kind kind = is_printable ? match(s, instance) : MATCH_NONE;
-        if (kind == MATCH_NONE || kind < s->best)
-            continue;
-        if (kind > s->best)
-            s->n_matches = s->candidates.len = 0;
-        s->best = kind;
-        s->n_matches++;
-        if (s->n_matches <= CANDIDATES_MAX)
-            add_candidate(&s->candidates, service, id, instance);
-        CSTR_COPY(s->match->service, service);
-        CSTR_COPY(s->match->id, id);
-        s->match->has_id = true;
-    }
-    reply_fini(instances);
+    const char *id = reply_field_text(instance, "id", "");
+    bool is_printable = stored_service_name_check(service, NULL) == 0 && instance_id_check(id, NULL) == 0;
+    enum match_kind kind = is_printable ? match(s, instance) : MATCH_NONE;
+    if (kind == MATCH_NONE || kind < s->best)
+        return;
+    if (kind > s->best)
+        s->n_matches = s->candidates.len = 0;
+    s->best = kind;
+    s->n_matches++;
+    if (s->n_matches <= CANDIDATES_MAX)
+        add_candidate(&s->candidates, service, id, instance);
+    CSTR_COPY(s->match->service, service);
+    CSTR_COPY(s->match->id, id);
+    s->match->has_id = true;
 }
 
+/* Records the matches in one service, or in all if it is NULL. */
 static int search_service(struct cli *cli, struct instance_query *s, const char *service)
 {
-    const char *argv[3];
-    struct reply instances;
-    int status = cli_request(cli, argv, client_list_request(service, argv), REPLY_LIST, &instances);
-    if (status == CLI_OK)
-        search_listing(s, service, &instances);
-    return status;
-}
+    struct pager list;
+    bool has_instances = true;
+    if (s->name == NULL && s->endpoint.address[0] == '\0')
+        cli_list_service(cli, service, false, &list);
+    else
+        has_instances = cli_find(cli, service, cstr_or_empty(s->name), s->endpoint.address, false, &list);
 
-static int search_all_services(struct cli *cli, struct instance_query *s)
-{
-    const char *argv[3];
-    struct reply services, instances;
-    struct client c;
-    int status = cli_request(cli, argv, client_list_request(NULL, argv), REPLY_LIST, &services);
-    if (status != CLI_OK)
-        return status;
-    reply_trim_padding(&services);
-    status = cli_open(cli, &c);
-    for (size_t i = 0; i < services.n && status == CLI_OK; i++) {
-        const char *service = reply_field_text(&services.items[i], "name", "");
-        status = cli_call(&c, argv, client_list_request(service, argv), &instances);
-        if (status == CLI_OK)
-            search_listing(s, service, &instances);
-    }
-    client_close(&c);
-    reply_fini(&services);
-    return status;
+    int status = CLI_OK;
+    for (const struct reply *item; status == CLI_OK && (item = pager_next(&list)) != NULL;)
+        if (service != NULL || has_instances)
+            consider(s, service != NULL ? service : reply_field_text(item, "service", ""), item);
+        else
+            status = search_service(cli, s, reply_field_text(item, "name", ""));
+    int list_status = cli_end_list(cli, "LIST", &list);
+    return status != CLI_OK ? status : list_status;
 }
 
 static void print_candidates(struct instance_query *s)
@@ -180,7 +124,7 @@ static void print_candidates(struct instance_query *s)
 static int search_unique(struct cli *cli, struct instance_query *s, const char *service, const char *operand)
 {
     buf_init(&s->candidates, 0);
-    int status = service != NULL ? search_service(cli, s, service) : search_all_services(cli, s);
+    int status = search_service(cli, s, service);
     if (status == CLI_OK && s->n_matches > 1) {
         status =
             cli_fail(CLI_USAGE, "%s matches %zu instances; give the service and the ID of one:", operand, s->n_matches);

@@ -8,10 +8,10 @@
 
 bool service_is_registered(const struct cli *cli, const char *name)
 {
-    struct reply instances;
-    cli_fetch_optional(cli, "LIST", name, &instances);
-    bool is_registered = instances.n > 0;
-    reply_fini(&instances);
+    struct pager instances;
+    cli_list(cli, (const char *const[]){"LIST", name}, 2, &instances);
+    bool is_registered = instances.first.n + instances.n_unread > 0;
+    connection_finish(cli, &instances);
     return is_registered;
 }
 

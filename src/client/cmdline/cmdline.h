@@ -25,6 +25,7 @@ struct cli {
     bool is_json;
     bool retries;                      /* cli_request repeats a request for about 11 s while the server asks for that */
     const struct cli_command *command; /* the running command; NULL until its name has been parsed */
+    struct list *idle;                 /* the connections that cli/connection.h keeps, or NULL */
 };
 
 /* A subcommand of `rollcall`. `run` receives the unparsed arguments that follow the command name. */

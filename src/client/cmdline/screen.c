@@ -11,7 +11,6 @@
 #include "base/minmax.h"
 #include "base/text/cstr.h"
 #include "base/text/utf8.h"
-#include "base/xalloc.h"
 #include "model/spec/address.h"
 
 #define GREEN  "\x1b[32m"
@@ -21,6 +20,7 @@
 
 #define COLUMN_GAP   2
 #define PROGRESS_MIN 5000
+#define SPILL_BYTES  65536
 
 bool screen_has_color(void)
 {
@@ -120,16 +120,17 @@ void screen_table_init(struct screen_table *t, size_t n_columns, bool has_color)
 
 void screen_table_fini(struct screen_table *t)
 {
-    array_free_texts(t->cells, t->n_cells);
+    buf_fini(&t->cells);
 }
 
 void screen_cell(struct screen_table *t, const char *text)
 {
-    struct buf clean = {0};
-    screen_text(&clean, text);
-    t->cells = array_reserve(t->cells, sizeof(*t->cells), t->n_cells, &t->cap, 64);
-    t->cells[t->n_cells++] = xstrdup(buf_cstr(&clean));
-    buf_fini(&clean);
+    size_t start = t->cells.len;
+    size_t *width = &t->widths[t->n_cells++ % t->n_columns];
+    screen_text(&t->cells, text);
+    buf_putc(&t->cells, '\0');
+    size_t own_width = width_of((const char *)t->cells.data + start);
+    *width = MAX(*width, own_width);
 }
 
 void screen_cell_number(struct screen_table *t, long long n)
@@ -139,40 +140,27 @@ void screen_cell_number(struct screen_table *t, long long n)
     screen_cell(t, text);
 }
 
-/* Appends a cell and `padding` spaces. A cell that names a state is colored if the table has color. */
-static void write_cell(const struct screen_table *t, const char *cell, size_t padding, struct buf *out)
-{
-    const char *color = t->has_color ? screen_color(cell) : "";
-    buf_puts(out, color);
-    buf_puts(out, cell);
-    if (color[0] != '\0')
-        buf_puts(out, SCREEN_RESET);
-    buf_printf(out, "%*s", (int)padding, "");
-}
-
-/* Writes the row that starts at cell `first`. Empty cells at its end are omitted, so that no line ends with spaces. */
-static void write_row(const struct screen_table *t, size_t first, const size_t *widths, struct buf *out)
-{
-    char *const *cells = &t->cells[first];
-    size_t n = MIN(t->n_columns, t->n_cells - first);
-    while (n > 1 && cells[n - 1][0] == '\0')
-        n--;
-    for (size_t column = 0; column + 1 < n; column++)
-        write_cell(t, cells[column], widths[column] - width_of(cells[column]) + COLUMN_GAP, out);
-    write_cell(t, cells[n - 1], 0, out);
-    buf_putc(out, '\n');
-}
-
+/* A cell that names a state is colored if the table has color. Padding is written only before more text, so that no
+ * line ends with spaces. */
 void screen_table_write(const struct screen_table *t, struct buf *out)
 {
-    size_t widths[SCREEN_COLUMNS_MAX] = {0};
-    for (size_t i = 0; i < t->n_cells; i++) {
+    const char *cell = (const char *)t->cells.data;
+    size_t padding = 0;
+    for (size_t i = 0; i < t->n_cells; i++, cell += strlen(cell) + 1) {
         size_t column = i % t->n_columns;
-        size_t width = width_of(t->cells[i]);
-        widths[column] = MAX(widths[column], width);
+        const char *color = t->has_color ? screen_color(cell) : "";
+        if (cell[0] != '\0') {
+            buf_printf(out, "%*s%s%s%s", (int)padding, "", color, cell, color[0] != '\0' ? SCREEN_RESET : "");
+            padding = 0;
+        }
+        padding += t->widths[column] - width_of(cell) + COLUMN_GAP;
+        if (column + 1 == t->n_columns || i + 1 == t->n_cells) {
+            buf_putc(out, '\n');
+            padding = 0;
+        }
+        if (t->spills)
+            screen_spill(out);
     }
-    for (size_t first = 0; first < t->n_cells; first += t->n_columns)
-        write_row(t, first, widths, out);
 }
 
 void screen_table_begin(struct screen_table *t, const char *const *headers, bool has_color)
@@ -210,5 +198,13 @@ bool screen_print_to(FILE *to, const struct buf *text)
 
 bool screen_print(const struct buf *text)
 {
-    return screen_print_to(stdout, text);
+    return screen_print_to(stdout, text) && !ferror(stdout);
+}
+
+void screen_spill(struct buf *text)
+{
+    if (text->len < SPILL_BYTES)
+        return;
+    screen_print(text);
+    buf_reset(text);
 }

@@ -31,9 +31,11 @@ uint64_t screen_whole_seconds_ms(int64_t ms);
 
 /* A text table. Cells are buffered, because the column widths depend on all rows. */
 struct screen_table {
-    size_t n_columns, n_cells, cap;
-    char **cells;   /* owned strings in row-major order */
-    bool has_color; /* color the cells that screen_color recognizes */
+    size_t n_columns, n_cells;
+    size_t widths[SCREEN_COLUMNS_MAX];
+    struct buf cells; /* strings in row-major order, each with its NUL */
+    bool has_color;   /* color the cells that screen_color recognizes */
+    bool spills;      /* The table is for stdout, and may be printed in parts by screen_spill. */
 };
 
 /* Initializes an empty table of up to SCREEN_COLUMNS_MAX columns; screen_table_fini frees its cells. */
@@ -53,7 +55,9 @@ void screen_table_write(const struct screen_table *t, struct buf *out);
 void screen_progress(size_t n, size_t total);
 /* Writes a buffer to stdout and flushes it. Returns false if the write fails. */
 bool screen_print(const struct buf *text);
-/* Does the same for any stream. */
+/* Prints and empties a buffer that has grown long. A later screen_print reports any failure. */
+void screen_spill(struct buf *text);
+/* Like screen_print, for any stream. */
 bool screen_print_to(FILE *to, const struct buf *text);
 
 #endif

@@ -67,6 +67,7 @@ int client_run(struct server *s, const char *const *argv)
     sigset_t mask;
     sigprocmask(SIG_BLOCK, NULL, &mask);
     int status = cli.command->run(&cli, &args);
+    connections_close(&cli);
     sigprocmask(SIG_SETMASK, &mask, NULL);
     if (cli.client.interrupt_fd >= 0)
         close(cli.client.interrupt_fd);

@@ -138,6 +138,7 @@ static void expect(const char *command_line, int expected_status, const char *tr
     script = transcript;
     capture_begin();
     int status = cli.command->run(&cli, &a);
+    connections_close(&cli);
     assert_transcript(capture_end(), transcript);
     assert_int_equal(status, expected_status);
     cli_fini(&cli);
@@ -212,7 +213,7 @@ static void a_command_that_the_server_lacks_asks_for_an_upgrade(void **state)
     expect("hosts", CLI_REFUSED, "> HOSTS\n" DENIED);
 }
 
-#define ALREADY_GONE   "> DEREGISTER web a\n< 0\n> LIST web\n< []\n> ALERTS DISMISS web a\n"
+#define ALREADY_GONE   "> DEREGISTER web a\n< 0\n> FIND a  web\n< []\n> ALERTS DISMISS web a\n"
 #define NOT_REGISTERED "instance a of service web was not registered\nrollcall: run `rollcall ls SERVICE` ...\n"
 
 static void deregister_ends_the_alert_of_an_instance_that_is_gone(void **state)
