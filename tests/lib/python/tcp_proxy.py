@@ -1,4 +1,4 @@
-"""A TCP proxy that can refuse its clients or slow them down."""
+"""A TCP proxy that can refuse its clients or slow them down, and counts their traffic."""
 
 import socket
 import threading
@@ -14,6 +14,8 @@ class TcpProxy:
         self.delay_s = 0  # Delays the first data from the server on each connection.
         self.slow_request = None  # If set, the delay applies to each request with this text instead.
         self.last_reply = b""  # The latest data from the server.
+        self.reply_limit = None  # Ends each connection after about this many bytes from the server.
+        self.n_connections = self.n_requests = self.n_reply_bytes = 0  # Pipelined requests count as one.
         self.held = None  # After hold(): what the clients have sent, by connection to the server.
         self.lock = threading.Lock()
         self.listener = socket.create_server((host, 0))
@@ -75,11 +77,13 @@ class TcpProxy:
         except OSError:
             client.close()
             return
+        self.n_connections += 1
         self.sockets += [client, server]
         threading.Thread(target=self._copy, args=(client, server, True), daemon=True).start()
         threading.Thread(target=self._copy, args=(server, client, False), daemon=True).start()
 
     def _copy(self, source, sink, is_from_client):
+        n_bytes = 0
         try:
             if not is_from_client and self.slow_request is None:
                 time.sleep(self.delay_s)
@@ -88,8 +92,14 @@ class TcpProxy:
                     time.sleep(self.delay_s)
                 if is_from_client and self.bytes_per_s is not None:
                     time.sleep(len(data) / self.bytes_per_s)
-                if not is_from_client:
+                if is_from_client:
+                    self.n_requests += 1
+                else:
                     self.last_reply = data
+                    self.n_reply_bytes += len(data)
+                    n_bytes += len(data)
+                    if self.reply_limit is not None and n_bytes > self.reply_limit:
+                        break
                 if is_from_client and self.held is not None:
                     self.held.setdefault(sink, []).append(data)
                     continue

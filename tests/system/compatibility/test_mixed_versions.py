@@ -150,6 +150,15 @@ def test_an_old_node_serves_and_ends_a_host_drain_that_names_its_services(mixed)
     assert_nothing_was_rejected([old, new])
 
 
+def test_client_finds_an_instance_at_a_node_of_each_release(mixed):
+    mixed["old"].call("REGISTER", "web", STEADY, 80, "ID", "a", "TTL", 0)
+    wait_served(mixed.values(), "web", STEADY)
+    for node in mixed.values():
+        for operands in (["a"], [f"{STEADY}:80"], ["web", STEADY]):
+            done = mixed["new"].cli("-s", f"{node.registry_host}:{node.registry_port}", "explain", *operands)
+            assert "This is the instance a of web" in done.stdout
+
+
 def test_an_old_node_ignores_the_services_that_a_release_awaits(mixed):
     old, new = mixed["old"], mixed["new"]
     new.call("REGISTER", "gone", CHANGING, 0, "ID", "a", "TTL", 0)
