@@ -218,13 +218,17 @@ enum command_outcome command_find_instances(struct command_call *call)
 {
     const struct render_context context = command_context(call);
     const char *service = call->argc > 3 ? call->argv[3].text : NULL;
+    bool has_address = call->argv[2].text[0] != '\0';
+    struct address address;
 
+    if (has_address && address_parse(call->argv[2].text, &address, NULL) != 0)
+        return command_bad_arg(call, 2, "an address or an empty string");
     if (call->argc == 5 && !command_is(&call->argv[4], "CONSISTENT"))
         return command_bad_arg(call, 4, "CONSISTENT");
     if (service != NULL && !command_check_readable(call, service))
         return COMMAND_REPLIED;
-    struct listing *l = listing_of_matches(&context, service, call->argv[1].text, call->argv[2].text);
-    return l != NULL ? command_start_listing(call, l) : command_bad_arg(call, 2, "an address or an empty string");
+    return command_start_listing(
+        call, listing_of_matches(&context, service, call->argv[1].text, has_address ? &address : NULL));
 }
 
 /* ── REGIONS ── */

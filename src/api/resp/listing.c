@@ -8,7 +8,6 @@
 #include <string.h>
 
 #include "api/resp/resp_backend.h"
-#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "model/spec/match.h"
 #include "nameserver/publish/virtual.h"
@@ -33,8 +32,8 @@ struct listing {
     bool has_header;    /* the array length has been written */
     struct override_host host;
     char id_suffix[INSTANCE_ID_MAX + 1]; /* If not "", it selects the instances instead of `host`. */
-    char name[HOST_NAME_LEN_MAX + 1], address_text[ADDRESS_TEXT_MAX]; /* of FIND */
-    struct address address;
+    struct buf matches;                  /* of FIND: a service and an ID for each, with NULs */
+    size_t match_offset;
     struct event_cursor events;
     uint64_t override_cursor;
     size_t virtual_index;
@@ -115,32 +114,18 @@ static enum step step_agent(struct listing *l, struct writer *w)
     return STEP_ITEM;
 }
 
-/* Like step_host, for FIND. */
+/* Advances to the next match of FIND, and skips it if it has left. */
 static enum step step_matches(struct listing *l, struct writer *w)
 {
-    const struct instance *i = registry_walk_instance(&l->cursor);
-
-    if (i == NULL)
-        return l->service[0] == '\0' && registry_walk_service(&l->cursor) != NULL ? STEP_SKIPPED : STEP_END;
-    const struct instance_spec *d = i->spec;
-    const struct address_set *resolved = d->has_host ? registry_addresses(l->context.registry, i) : NULL;
-    bool is_match = (l->address_text[0] != '\0' && match_address(d, resolved, &l->address)) ||
-                    match_id(l->name, d->id, attribute_text(d, ATTRIBUTE_STATED_ID),
-                             attribute_text(d, ATTRIBUTE_SOURCE)) != MATCH_NONE;
-    if (!is_match || !may_read(l, i->service->name))
-        return STEP_SKIPPED;
-    if (w != NULL)
-        render_host_instance(w, &l->context, i);
-    return STEP_ITEM;
-}
-
-/* Yields the instance that has the name as its ID. */
-static enum step step_id(struct listing *l, struct writer *w)
-{
-    const struct instance *i = registry_find(l->context.registry, l->service, l->name);
-
-    if (i == NULL)
+    if (l->match_offset == l->matches.len)
         return STEP_END;
+    const char *service = (const char *)l->matches.data + l->match_offset;
+    const char *id = strchr(service, '\0') + 1;
+    l->match_offset += strlen(service) + strlen(id) + 2;
+
+    const struct instance *i = registry_find(l->context.registry, service, id);
+    if (i == NULL || !may_read(l, service))
+        return STEP_SKIPPED;
     render_host_instance(w, &l->context, i);
     return STEP_ITEM;
 }
@@ -253,23 +238,41 @@ struct listing *listing_of_agent(const struct render_context *context, const cha
     return l;
 }
 
+static void add_match(struct listing *l, const struct instance *i)
+{
+    buf_append(&l->matches, i->service->name, strlen(i->service->name) + 1);
+    buf_append(&l->matches, i->spec->id, strlen(i->spec->id) + 1);
+    l->remaining++;
+}
+
+/* Adds the matches among the instances of the cursor's service. */
+static void add_matches(struct listing *l, const char *name, const struct address *address)
+{
+    for (const struct instance *i; (i = registry_walk_instance(&l->cursor)) != NULL;) {
+        const struct instance_spec *d = i->spec;
+        const struct address_set *resolved = d->has_host ? registry_addresses(l->context.registry, i) : NULL;
+        bool is_match = (address != NULL && match_address(d, resolved, address)) ||
+                        match_id(name, d->id, attribute_text(d, ATTRIBUTE_STATED_ID),
+                                 attribute_text(d, ATTRIBUTE_SOURCE)) != MATCH_NONE;
+        if (is_match && may_read(l, i->service->name))
+            add_match(l, i);
+    }
+}
+
+/* The matches are noted at once. In a later search, a new one could take the place of one that has been counted. */
 struct listing *listing_of_matches(const struct render_context *context, const char *service, const char *name,
-                                   const char *address)
+                                   const struct address *address)
 {
     struct service *s = service != NULL ? registry_service(context->registry, service) : NULL;
+    const struct instance *by_id = s != NULL && address == NULL ? registry_instance(s, name) : NULL;
     struct listing *l = listing_new(context, step_matches, s);
 
-    CSTR_COPY(l->name, name);
-    CSTR_COPY(l->address_text, address);
-    if (address[0] != '\0' && address_parse(l->address_text, &l->address, NULL) != 0) {
-        listing_free(l);
-        return NULL;
-    }
-    if (service != NULL)
-        label_fold(service, l->service);
-    if (s != NULL && address[0] == '\0' && registry_instance(s, l->name) != NULL)
-        l->step = step_id;
-    l->remaining = l->step == step_id ? 1 : count_items(l);
+    if (by_id != NULL)
+        add_match(l, by_id);
+    else
+        add_matches(l, name, address);
+    while (service == NULL && registry_walk_service(&l->cursor) != NULL)
+        add_matches(l, name, address);
     return l;
 }
 
@@ -310,7 +313,13 @@ void listing_free(struct listing *l)
     if (l == NULL)
         return;
     registry_walk_end(&l->cursor);
+    buf_fini(&l->matches);
     free(l);
+}
+
+size_t listing_bytes(const struct listing *l)
+{
+    return l != NULL ? l->matches.cap : 0;
 }
 
 bool listing_pump(struct listing *l, struct resp_writer *out, size_t budget)

@@ -26,9 +26,9 @@ struct listing *listing_of_host(const struct render_context *context, const stru
 /* The same for the instances whose ID ends with a hyphen and `id_suffix`, which must be valid as an instance ID. */
 struct listing *listing_of_agent(const struct render_context *context, const char *id_suffix);
 /* The same for the instances of `service`, or of all if it is NULL, that match `name` or `address`.
- * Either may be ""; see model/spec/match.h. Returns NULL if the address is invalid. */
+ * The former may be "", and the latter NULL; see model/spec/match.h. */
 struct listing *listing_of_matches(const struct render_context *context, const char *service, const char *name,
-                                   const char *address);
+                                   const struct address *address);
 /* Creates a listing of the readable overrides of `service` and its instances, or of all readable overrides and host
  * drains if it is NULL. */
 struct listing *listing_of_overrides(const struct render_context *context, const char *service);
@@ -39,7 +39,8 @@ struct listing *listing_of_events(const struct render_context *context, const st
  * `client`, which it borrows. */
 struct listing *listing_of_virtuals(const struct render_context *context, const char *service,
                                     const struct command_client *client);
-void listing_free(struct listing *l); /* call before freeing the registry; accepts NULL */
+void listing_free(struct listing *l);          /* call before freeing the registry; accepts NULL */
+size_t listing_bytes(const struct listing *l); /* the memory that grows with the list; accepts NULL */
 
 /* Writes about `budget` more bytes of the array; `budget` must be nonzero. Nulls replace items that were removed after
  * the length was announced. Returns true when the list is complete or the buffer failed, and false if it must be called

@@ -27,6 +27,7 @@
 #include "platform/net/sockopt.h"
 #include "base/minmax.h"
 #include "api/resp/io/server_private.h"
+#include "api/resp/listing.h"
 #include "api/resp/watch.h"
 
 #define SLOTS_MIN       16
@@ -143,7 +144,7 @@ void conn_charge_buffers(struct conn *conn)
     struct protocol_server *c = conn->server;
     size_t bytes = conn->in.cap + conn->out.len + conn->pending.buffered + watch_bytes(conn->client.watch);
 
-    bytes += tls_extra_bytes(conn->tls);
+    bytes += listing_bytes(conn->client.listing) + tls_extra_bytes(conn->tls);
     admission_charge(&c->admission, &conn->admission, bytes - MIN(bytes, CONN_BYTES_FREE));
     for (;;) {
         struct admission_entry *victim = admission_take_excess(&c->admission);

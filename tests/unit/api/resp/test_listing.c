@@ -312,6 +312,39 @@ static void agent_has_the_ids_with_its_suffix(void **state)
         assert_memory_equal(protocol_exchange(&f, cases[i].request), cases[i].header, strlen(cases[i].header));
 }
 
+static void find_has_the_instances_with_a_name_or_an_address(void **state)
+{
+    static const struct {
+        const char *request, *header;
+    } cases[] = {{"FIND A \"\"\n", "*2\r\n"},         {"FIND a \"\" web\n", "*1\r\n"},
+                 {"FIND a 10.0.0.2 web\n", "*2\r\n"}, {"FIND a \"\" nothing\n", "*0\r\n"},
+                 {"FIND \"\" 10.0.0.1\n", "*2\r\n"},  {"FIND \"\" 2001:db8:0::2\n", "*1\r\n"},
+                 {"FIND \"\" 192.0.2.1\n", "*1\r\n"}, {"FIND \"\" 10.0.0.1,2001:db8::2\n", "*0\r\n"},
+                 {"FIND \"\" \"\"\n", "*0\r\n"},      {"FIND a 10.0.0.256\n", "-BADARG"},
+                 {"FIND a \"\" a/b\n", "-BADARG"},    {"FIND a \"\" web now\n", "-BADARG"}};
+    run_command("REGISTER web 10.0.0.1 80 ID a\n");
+    run_command("REGISTER web 10.0.0.2,2001:db8::2 80 ID b\n");
+    run_command("REGISTER db 10.0.0.1 81 ID a ADDR west 192.0.2.1\n");
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        assert_memory_equal(protocol_exchange(&f, cases[i].request), cases[i].header, strlen(cases[i].header));
+}
+
+static void new_match_displaces_no_other(void **state)
+{
+    const struct render_context context = command_render_context(&f.server, &f.client.access);
+    struct address address;
+    assert_int_equal(address_parse("10.0.0.1", &address, NULL), 0);
+    for (unsigned i = 0; i < N; i++)
+        run_numbered("REGISTER x## 10.0.0.1 80\n", i);
+    list = listing_of_matches(&context, NULL, "", &address);
+    write_chunks(10);
+    run_command("REGISTER x20 10.0.0.1 81\n");
+    run_command("DEREGISTER x30 10-0-0-1-80\n");
+    finish("*40\r\n", "$7\r\nservice\r\n", 1);
+    for (unsigned i = 0; i < N; i++)
+        assert_int_equal(occurrences("service", i), i != 30);
+}
+
 static void instances_leave_during_listing_of_agent(void **state)
 {
     for (unsigned i = 0; i < N; i++)
@@ -356,6 +389,8 @@ int main(void)
         TEST(overrides_are_listed_by_service),
         TEST(unfinished_listing_can_be_freed),
         TEST(agent_has_the_ids_with_its_suffix),
+        TEST(find_has_the_instances_with_a_name_or_an_address),
+        TEST(new_match_displaces_no_other),
         TEST(instances_leave_during_listing_of_agent),
         TEST(agent_does_not_scan_other_hosts),
     };
