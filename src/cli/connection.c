@@ -8,7 +8,7 @@
 #include "base/xalloc.h"
 #include "model/registry/store.h"
 
-struct connection {
+struct kept_connection {
     struct client client;
     struct list link; /* in cli->idle */
     char server[];    /* as in struct client_options */
@@ -24,7 +24,7 @@ void connections_close(struct cli *cli)
 {
     if (cli->idle == NULL)
         return;
-    LIST_WHILE_FIRST (struct connection, c, cli->idle, link) {
+    LIST_WHILE_FIRST (struct kept_connection, c, cli->idle, link) {
         list_remove(&c->link);
         client_close(&c->client);
         free(c);
@@ -35,7 +35,7 @@ void connections_close(struct cli *cli)
 static struct client *take(const struct cli *cli)
 {
     if (cli->idle != NULL) {
-        LIST_FOR_EACH (struct connection, c, cli->idle, link) {
+        LIST_FOR_EACH (struct kept_connection, c, cli->idle, link) {
             if (strcmp(c->server, cli->client.server) != 0)
                 continue;
             list_remove(&c->link);
@@ -43,7 +43,7 @@ static struct client *take(const struct cli *cli)
             return &c->client;
         }
     }
-    struct connection *c = xmalloc(sizeof(*c) + strlen(cli->client.server) + 1);
+    struct kept_connection *c = xmalloc(sizeof(*c) + strlen(cli->client.server) + 1);
     strcpy(c->server, cli->client.server);
     client_init(&c->client, &cli->client);
     return &c->client;
@@ -51,7 +51,7 @@ static struct client *take(const struct cli *cli)
 
 int connection_finish(const struct cli *cli, struct pager *p)
 {
-    struct connection *c = CONTAINER_OF(p->client, struct connection, client);
+    struct kept_connection *c = CONTAINER_OF(p->client, struct kept_connection, client);
     pager_fini(p);
     if (cli->idle != NULL) {
         list_push(cli->idle, &c->link);

@@ -96,13 +96,13 @@ static int survey_address(struct survey *s, const char *address, bool may_be_sha
 }
 
 /* A copy of an item of HOSTS. */
-struct agent_host {
+struct listed_agent {
     char suffix[INSTANCE_ID_MAX + 1], name[ADDRESS_TEXT_MAX], address[ADDRESS_TEXT_MAX];
     char addresses[REPORTED_ADDRESSES_MAX + 1];
 };
 
 /* Returns whether only this agent's host has the address on an interface, unlike that of a bridge or for anycast. */
-static bool owns_address(const struct packed_list *hosts, const struct agent_host *agent, const char *address)
+static bool owns_address(const struct packed_list *hosts, const struct listed_agent *agent, const char *address)
 {
     if (!cstr_list_contains(agent->addresses, address))
         return false;
@@ -117,7 +117,7 @@ static bool owns_address(const struct packed_list *hosts, const struct agent_hos
 }
 
 /* Surveys what an agent has at any address, such as containers, and all instances at the addresses of its host. */
-static int survey_agent(struct survey *s, const struct packed_list *hosts, const struct agent_host *agent)
+static int survey_agent(struct survey *s, const struct packed_list *hosts, const struct listed_agent *agent)
 {
     const char *const argv[] = {"AGENT", agent->suffix};
     struct reply listing;
@@ -153,7 +153,7 @@ static int survey_agents(struct survey *s, const char *key)
 
     for (size_t i = 0; is_complete && i < hosts.n && status == CLI_OK; i++) {
         const struct reply *item = packed_get(&hosts, i);
-        struct agent_host agent;
+        struct listed_agent agent;
         CSTR_COPY(agent.suffix, reply_field_text(item, "agent", ""));
         CSTR_COPY(agent.name, reply_field_text(item, "name", ""));
         CSTR_COPY(agent.address, reply_field_text(item, "address", ""));

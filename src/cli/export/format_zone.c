@@ -38,7 +38,7 @@
 
 /* An instance in one name. Sorted by label, then by instance order. */
 struct zone_member {
-    char label[LISTED_LABEL_SIZE];
+    char *label;          /* owned; NULL in the names of the service and of an instance */
     const char *original; /* the tag as registered, or NULL */
     const struct catalog_instance *instance;
     uint16_t port;
@@ -291,22 +291,25 @@ static const struct group_kind {
 static size_t collect_members(const struct format_run *f, const struct catalog_instance *i,
                               const struct group_kind *kind, struct zone_member *out)
 {
+    char label[LISTED_LABEL_SIZE];
     size_t n = 0;
     for (size_t name = LISTED_FIRST_TAG; name < listed_count(i->spec); name++) {
         const struct named_port *port = listed_port(i->spec, name);
         if ((port != NULL) != kind->is_port || (i->records[name] & CATALOG_PUBLISHED) == 0)
             continue;
         struct zone_member m = member_of(i, kind->is_peers ? CATALOG_ALL_RECORDS : format_records(f, i, name));
-        if (m.records == 0 || !listed_label(i->spec, name, m.label))
+        if (m.records == 0 || !listed_label(i->spec, name, label))
             continue;
         if (port != NULL)
             m.port = port->number;
         else
             m.original = i->spec->more->tags[name - LISTED_FIRST_TAG];
         /* BIND rejects a zone in which the owner of an address record is not a host name. */
-        bool is_host_name = strpbrk(m.label, TAG_SYMBOLS) == NULL;
-        if (is_host_name)
-            out[n++] = m;
+        bool is_host_name = strpbrk(label, TAG_SYMBOLS) == NULL;
+        if (!is_host_name)
+            continue;
+        m.label = xstrdup(label);
+        out[n++] = m;
     }
     return n;
 }
@@ -348,6 +351,8 @@ static void write_groups(struct format_run *f, const struct catalog_service *s, 
         write_group(f, kind, (struct zone_group){s, &members[first], end - first});
         first = end;
     }
+    for (size_t i = 0; i < n; i++)
+        free(members[i].label);
     free(members);
 }
 
