@@ -181,3 +181,15 @@ def test_a_kept_connection_that_breaks_is_no_error(server):
         wait_until(lambda: proxy.sockets)
         register(s, [("web", "b", address(1))])
         assert drain.end() == 0 and "rollcalld at" not in drain.stderr()
+
+
+@pytest.mark.extended
+def test_a_long_listing_has_the_details_of_each_owner(cluster):
+    nodes = cluster(nodes=2)
+    for number in (0, 1):
+        send_all(nodes[number], [("REGISTER", "web", address(n), 80, "ID", f"i{n}", "TTL", "1h")
+                                 for n in range(number, LONG, 2)])
+    wait_until(lambda: len(nodes[0].call("LIST", "web")) == LONG)
+    rows = json.loads(nodes[0].cli("--json", "ls", "web").stdout)
+    assert {row["id"]: row["owner"] for row in rows} == {f"i{n}": f"n{n % 2}" for n in range(LONG)}
+    assert all(row["remaining_ms"] > 0 for row in rows)
