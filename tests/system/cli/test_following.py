@@ -50,6 +50,7 @@ def test_a_new_list_of_servers_is_followed_and_an_invalid_one_is_not(server, tmp
         set_servers(config, proxy.address)
         with running(config, *command.split()) as output:
             shows(first, "before")
+            shows(first, "streamed")  # `events` may have printed the first before it began to follow.
             config.write_text("[client]\nsever = nowhere\n")
             proxy.cut()
             shows(first, "despite")
