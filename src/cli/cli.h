@@ -8,8 +8,8 @@
 
 extern const struct cli_command cli_commands[]; /* terminated by an entry with a NULL name */
 
-/* Sends one request. After an I/O error or an UNAVAILABLE reply, tries the other servers. On
- * CLI_OK, `out` has the given type, and the caller must free it. Any other status has been printed. */
+/* Sends one request. After an I/O error or an UNAVAILABLE reply, tries the other servers. On CLI_OK, `out` has the
+ * given type, and the caller must free it. Any other status has been printed. */
 int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_type type, struct reply *out);
 /* Like cli_request, but `out` may have any type, or be an error reply, which is not printed. */
 int cli_request_unchecked(struct cli *cli, const char *const *argv, size_t n, struct reply *out);
@@ -18,8 +18,8 @@ int cli_check(const char *command, enum reply_type type, struct reply *r);
 /* Sends one request on a new connection, and prints nothing. Returns 0 with a reply, which may be an error reply, or an
  * error of the client with REPLY_NULL. The caller frees it. */
 int cli_ask(const struct client_options *options, const char *const *argv, size_t n, struct reply *out, struct err *e);
-/* Sends `command`, with `service` unless that is NULL, for details that the caller can do without.
- * Prints no error: `out` is REPLY_NULL if the request fails, and may be an error reply. The caller frees it. */
+/* Sends `command`, with `service` unless that is NULL, for details that the caller can do without. Prints no error:
+ * `out` is REPLY_NULL if the request fails, and may be an error reply. The caller frees it. */
 void cli_fetch_optional(const struct cli *cli, const char *command, const char *service, struct reply *out);
 /* Initializes a client and connects it. The caller closes it after CLI_OK. */
 int cli_open(const struct cli *cli, struct client *c);
