@@ -97,20 +97,6 @@ static enum step step_host(struct listing *l, struct writer *w)
     return STEP_ITEM;
 }
 
-/* Like step_host, for a cursor that registry_walk_agent has limited. */
-static enum step step_agent(struct listing *l, struct writer *w)
-{
-    const struct instance *i = registry_walk_agent_instance(&l->cursor);
-
-    if (i == NULL)
-        return STEP_END;
-    if (!is_on_host(l, i) || !may_read(l, i->service->name))
-        return STEP_SKIPPED;
-    if (w != NULL)
-        render_host_instance(w, &l->context, i);
-    return STEP_ITEM;
-}
-
 /* Advances to the next override, and skips it unless it is selected and readable. A NULL `w` only counts the item. */
 static enum step step_overrides(struct listing *l, struct writer *w)
 {
@@ -204,6 +190,7 @@ struct listing *listing_of_host(const struct render_context *context, const stru
     struct listing *l = listing_new(context, step_host, NULL);
 
     l->host = *host;
+    registry_walk_host(&l->cursor, override_host_name(host));
     l->remaining = count_items(l);
     return l;
 }
@@ -212,8 +199,8 @@ struct listing *listing_of_agent(const struct render_context *context, const cha
 {
     struct listing *l = listing_new(context, step_host, NULL);
 
-    if (registry_walk_agent(&l->cursor, id_suffix))
-        l->step = step_agent;
+    if (strlen(id_suffix) == AGENT_SUFFIX_LEN)
+        registry_walk_host(&l->cursor, id_suffix);
     strcpy(l->id_suffix, id_suffix);
     l->remaining = count_items(l);
     return l;

@@ -2,8 +2,6 @@ noinst_LIBRARIES += libregistry.a
 libregistry_a_SOURCES = \
 	src/model/registry/actor.c \
 	src/model/registry/actor.h \
-	src/model/registry/agents.c \
-	src/model/registry/agents.h \
 	src/model/registry/backlog.h \
 	src/model/registry/change.c \
 	src/model/registry/change.h \
@@ -45,6 +43,8 @@ libregistry_a_SOURCES = \
 	src/model/registry/host.h \
 	src/model/registry/host_name.c \
 	src/model/registry/host_name.h \
+	src/model/registry/index.c \
+	src/model/registry/index.h \
 	src/model/registry/instance.c \
 	src/model/registry/instance.h \
 	src/model/registry/kv.c \

@@ -8,6 +8,7 @@
 #include "model/registry/registry.h"
 
 #include "model/registry/entry.h"
+#include "model/registry/index.h"
 #include "model/registry/private.h"
 
 static struct service *service_at(struct list *node)
@@ -38,6 +39,8 @@ void registry_walk_end(struct registry_cursor *c)
 
 struct service *registry_walk_service(struct registry_cursor *c)
 {
+    if (c->bucket != NULL)
+        return index_walk_service(c);
     c->instance = NULL;
     for (struct list *at = c->service->next; at != &c->registry->order; at = at->next) {
         if (!service_exists(service_at(at)))
@@ -51,6 +54,8 @@ struct service *registry_walk_service(struct registry_cursor *c)
 
 struct instance *registry_walk_instance(struct registry_cursor *c)
 {
+    if (c->bucket != NULL)
+        return index_walk_instance(c);
     if (c->instance == NULL || c->instance->next == &service_at(c->service)->ordered)
         return NULL;
     c->instance = c->instance->next;
@@ -60,6 +65,7 @@ struct instance *registry_walk_instance(struct registry_cursor *c)
 void registry_walk_skip(struct registry_cursor *c)
 {
     c->instance = NULL;
+    c->position.instance = UINT64_MAX;
 }
 
 void cursors_step_back(struct registry *r, const struct list *node)

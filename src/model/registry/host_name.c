@@ -37,7 +37,7 @@ static char *token_stem(const char *token, char out[AUTHOR_SIZE])
 /* Formats the token of the invitation for the first label of a name. */
 static char *invitation_for(const char *name, char out[AUTHOR_SIZE])
 {
-    snprintf(out, AUTHOR_SIZE, INVITED "%.*s", (int)strcspn(name, "."), name);
+    cstr_from_bytes(stpcpy(out, INVITED), name, MIN(strcspn(name, "."), AUTHOR_SIZE - sizeof(INVITED)));
     return label_fold(out, out);
 }
 
@@ -45,7 +45,7 @@ static char *invitation_for(const char *name, char out[AUTHOR_SIZE])
 static bool has_valid_token(const struct registry *r, const char *stem, const char *role)
 {
     char name[2 * AUTHOR_SIZE];
-    snprintf(name, sizeof(name), "%s%s", stem, role);
+    strcpy(stpcpy(name, stem), role);
     for (unsigned next = 2;; next++) {
         const struct stored_token *token = registry_token(r, name);
         if (token == NULL || !token->is_revoked)
@@ -235,8 +235,15 @@ bool registry_admit_claim(const struct registry *r, const struct instance_spec *
 
 static void review(struct registry *r, enum claim_key key, const char *text)
 {
-    FOR_EACH_CLAIM (part, r, key, text)
+    FOR_EACH_CLAIM (part, r, key, text) {
         list_move(&r->hosts.changed_claims, &part->claim->changed);
+        r->hosts.n_reviews++;
+    }
+}
+
+uint64_t registry_claim_changes(const struct registry *r)
+{
+    return r->hosts.n_reviews;
 }
 
 void registry_review_name(struct registry *r, const char *folded)

@@ -53,6 +53,8 @@ const struct host_claim *registry_next_claim(const struct registry *r, const str
 const struct host_claim *registry_changed_claim(const struct registry *r);
 void registry_pop_changed_claim(struct registry *r);               /* Frees that claim if it has no instance. */
 void registry_review_name(struct registry *r, const char *folded); /* Makes the claims to a name count as changed. */
+/* Returns a count that increases when a change of an instance may give a name or an address to another host. */
+uint64_t registry_claim_changes(const struct registry *r);
 
 /* The rest is for the registry. */
 void host_claim_update(struct registry *r, const struct instance *i);

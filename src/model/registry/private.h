@@ -11,13 +11,13 @@
 #include "model/registry/registry.h"
 #include "model/registry/setting/table.h"
 
-#define AGENT_LISTS 1024 /* With 5,000 hosts, five agents share each list. */
+#define HOST_BUCKETS 8192 /* With 5,000 hosts and three names each, two names share a bucket. */
 
 struct registry {
     struct registry_options options;
     struct service_policy defaults;
     struct instance_spec *default_check; /* The block that contains defaults.check. */
-    uint64_t key, revision, next_ticket, last_order;
+    uint64_t key, revision, next_ticket, last_order, last_service_order;
     uint32_t next_epoch;
     struct map services, instances, ops, reserved;
     uint64_t reserved_digest;         /* Lets a reload with the same names skip the services. */
@@ -36,13 +36,14 @@ struct registry {
     registry_names_fn *names; /* May be NULL. */
     const void *names_arg;
     struct client_hosts hosts;
-    struct list by_agent[AGENT_LISTS]; /* See agents.h. Each is initialized on first use. */
+    struct index_bucket *by_host[HOST_BUCKETS]; /* See index.h. Each may be NULL. */
+    struct index_bucket *unwell;
     struct backlog backlog;
     struct registry_counts counts;
     struct setting_table settings;
-    bool is_override_dirty;                  /* overrides_apply has work to do. */
-    uint32_t n_dirty_hosts;                  /* Changes of host drains since overrides_apply last completed. */
-    struct override_host dirty_host;         /* The host of the last of them. */
+    uint32_t n_dirty_overrides;              /* Changes of overrides since overrides_apply last completed. */
+    struct override dirty_override;          /* The last of them. */
+    bool has_dirty_host;                     /* One of them is the drain of a host. */
     struct list dead_entries, dead_services; /* Freed by the next step, as effects may point to them. */
     struct instance_spec *dead_spec;         /* The one spec that this step replaced or removed, or NULL. */
     struct effect discarded_reply;           /* Scratch space for replies that the caller did not request. */

@@ -286,7 +286,10 @@ struct registry_cursor {
     struct registry *registry;
     struct list *service;  /* Node of the service returned last, or the list head. */
     struct list *instance; /* Position in that service's instance list, or NULL to return no more of them. */
-    struct list *agents;   /* After registry_walk_agent, the list that `instance` is in instead. */
+    struct index_bucket *const *bucket; /* If the cursor is limited. `position` then replaces the two nodes. */
+    struct walk_position {
+        uint64_t service, instance; /* Their sequence numbers. */
+    } position;
     struct list link;
 };
 /* Opens a cursor before the first service or, if `s` is not NULL, before the first instance of `s`. */
@@ -295,11 +298,15 @@ struct service *registry_walk_service(struct registry_cursor *c); /* Returns the
 /* Returns the next instance of the current service, or NULL. */
 struct instance *registry_walk_instance(struct registry_cursor *c);
 void registry_walk_skip(struct registry_cursor *c); /* Skips the remaining instances of the current service. */
-/* Limits a cursor that is before the first service to the instances whose IDs end with a hyphen and `suffix`, and a
- * few others. Only the next function may then advance it. Returns false, and does nothing, if no agent can have that
- * suffix. */
-bool registry_walk_agent(struct registry_cursor *c, const char *suffix);
-struct instance *registry_walk_agent_instance(struct registry_cursor *c); /* Returns NULL after the last. */
+/* Limits a new cursor to the instances that may be on a host, and to their services. The order stays the same. These
+ * are the instances with `name` as an address, as the name or address of the host that keeps or has registered them, as
+ * an external or local node, or as an agent's suffix of AGENT_SUFFIX_LEN bytes, and a few others. A NULL name sets no
+ * limit. */
+void registry_walk_host(struct registry_cursor *c, const char *name);
+/* Likewise limits it to those that are drained, or not both passing and up. */
+void registry_walk_unwell(struct registry_cursor *c);
+/* Returns the instances of registry_walk_host as an array of *n, which is valid until the next step. */
+struct instance *const *registry_host_candidates(const struct registry *r, const char *name, size_t *n);
 /* Opens `to` at the position of `from`. The caller must close both cursors. */
 void registry_walk_copy(struct registry_cursor *to, const struct registry_cursor *from);
 /* Closes the cursor. */

@@ -4,7 +4,9 @@
 
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/must.h"
+#include "model/registry/index.h"
 #include "model/registry/write/commit.h"
 
 /* Returns the setting to store: the requested override, with the current weight, priority and reason where it has none.
@@ -43,14 +45,6 @@ static void changed(struct registry *r, const union setting_value *value)
     override_mark_target(r, &value->override);
 }
 
-static bool has_instance_on(const struct service_entry *s, const struct override_host *host)
-{
-    LIST_FOR_EACH (const struct instance, i, &s->pub.ordered, link)
-        if (override_host_has(host, i))
-            return true;
-    return false;
-}
-
 /* For a host drain, returns the seconds until DNS caches have dropped the records of every service that has an instance
  * on the host. Returns 0 for any other override. */
 static uint32_t safe_s(const struct registry *r, const union setting_value *value, uint64_t now_ms)
@@ -61,11 +55,8 @@ static uint32_t safe_s(const struct registry *r, const union setting_value *valu
     int rc = override_host_parse(value->override.host, &host, NULL);
     must(rc == 0);
     uint32_t longest_s = 0;
-    LIST_FOR_EACH (const struct service_entry, s, &r->order, link) {
-        uint32_t service_s = service_safe_s(s, now_ms);
-        if (service_s > longest_s && has_instance_on(s, &host))
-            longest_s = service_s;
-    }
+    for (const struct instance *i = NULL; (i = index_next_on_host(r, &host, i)) != NULL;)
+        longest_s = MAX(longest_s, service_safe_s(const_service_entry_of(i->service), now_ms));
     return longest_s;
 }
 

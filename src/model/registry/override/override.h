@@ -90,6 +90,10 @@ struct override_host {
 };
 int override_host_parse(const char *text, struct override_host *out, struct err *e) MUST_CHECK; /* 0 or ERR_BADARG */
 bool override_host_has(const struct override_host *h, const struct instance *i); /* Does `i` run on the host? */
+static inline const char *override_host_name(const struct override_host *h)      /* Returns it without the token. */
+{
+    return h->text + h->prefix_len;
+}
 
 /* ── lookup.c ── */
 

@@ -250,6 +250,52 @@ static void host_selects_instances_by_any_of_their_names(void **state)
     assert_host_has("db.example.com", "d");
 }
 
+static size_t n_candidates(const char *host)
+{
+    size_t n;
+    (void)registry_host_candidates(f.registry, host, &n);
+    return n;
+}
+
+static void index_forgets_former_addresses(void **state)
+{
+    run("register web a db.example.com 80");
+    resolve("a", 1, 0);
+    assert_int_equal(n_candidates("10.0.5.1"), 1);
+    resolve("a", 0, 1);
+    assert_int_equal(n_candidates("10.0.5.1"), 0);
+    run("register web a app.example.com 80");
+    assert_int_equal(n_candidates("fd00::1") + n_candidates("db.example.com"), 0);
+    resolve("a", 1, 0);
+    run("deregister web a");
+    assert_int_equal(n_candidates("10.0.5.1") + n_candidates("app.example.com"), 0);
+}
+
+static void walk_of_a_host_outlasts_changes(void **state)
+{
+    struct registry_cursor c;
+    run("register web a 10.0.5.1 80");
+    run("register db b 10.0.5.1 81");
+    run("register web c 10.0.5.1 82");
+    run("register web x 10.0.5.2 80");
+    run("register cache d 10.0.5.1 83");
+    registry_walk(f.registry, NULL, &c);
+    registry_walk_host(&c, "10.0.5.1");
+    assert_string_equal(registry_walk_service(&c)->name, "web");
+    assert_string_equal(registry_walk_instance(&c)->spec->id, "a");
+    run("deregister web a");
+    assert_string_equal(registry_walk_instance(&c)->spec->id, "c");
+    assert_null(registry_walk_instance(&c));
+    assert_string_equal(registry_walk_service(&c)->name, "db");
+    run("deregister db b");
+    assert_null(registry_walk_instance(&c));
+    assert_string_equal(registry_walk_service(&c)->name, "cache");
+    registry_walk_skip(&c);
+    assert_null(registry_walk_instance(&c));
+    assert_null(registry_walk_service(&c));
+    registry_walk_end(&c);
+}
+
 static void token_at_host_selects_what_its_clients_there_have_registered(void **state)
 {
     run("register web a 10.0.5.1 80 keeper=ci@North");
@@ -502,6 +548,8 @@ int main(void)
         TEST(longest_names_and_values_fit),
         TEST(kinds_are_found_by_their_whole_name),
         TEST(host_selects_instances_by_any_of_their_names),
+        TEST(index_forgets_former_addresses),
+        TEST(walk_of_a_host_outlasts_changes),
         TEST(token_at_host_selects_what_its_clients_there_have_registered),
         TEST(token_at_host_needs_a_valid_token_name),
         TEST(drain_follows_the_addresses_of_a_host_name),

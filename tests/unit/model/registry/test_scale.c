@@ -12,9 +12,9 @@
 
 #define SLICE       100
 #define LEASE_MS    60000
-#define BYTES       319 /* Limit per instance: 315 bytes measured by this test. */
+#define BYTES       341 /* Limit per instance: 337 bytes measured by this test. */
 #define CHECK       "http://:8080/healthz interval=10s"
-#define CHECK_BYTES 655 /* Limit per instance with CHECK: 651 bytes measured by this test. */
+#define CHECK_BYTES 687 /* Limit per instance with CHECK: 683 bytes measured by this test. */
 
 static struct {
     struct registry *registry;
