@@ -23,7 +23,8 @@
 struct filter_parser {
     const char *at;
     const struct http_selector *selectors;
-    const json_t *element;
+    const char *element;                 /* its JSON text, or NULL */
+    bool has_failed;                     /* jansson has run out of memory */
     const char *const *tags, *found_tag; /* see http_filter_find_tag; no test is evaluated if there are tags */
     size_t n_tags;
     unsigned depth, n_regexes;
@@ -350,22 +351,66 @@ static bool test_value(const struct test *t, const json_t *value)
     return t->number == json_integer_value(value);
 }
 
-/* Returns the result of the test, including its negation. Follows the selector from its name number `k`, which is a
- * member of `parent`. */
-static bool test_member(const struct test *t, const json_t *parent, size_t k)
+/* Returns the result of the test, including its negation. Follows the selector from its name number `k`, which has this
+ * value. */
+static bool test_member(const struct test *t, const json_t *value, size_t k)
 {
-    const json_t *value = json_object_get(parent, t->names[k]);
     bool is_map_key = k > 0 && t->types[k - 1] == SELECT_MAP;
     if (is_map_key && value == NULL)
         return t->is_negated || t->op == TEST_MATCHES; /* in Consul, a missing key matches any regular expression */
     if (k + 1 == t->n)
         return test_value(t, value) != t->is_negated;
     if (t->types[k] != SELECT_OBJECTS)
-        return test_member(t, value, k + 1);
+        return test_member(t, json_object_get(value, t->names[k + 1]), k + 1);
     for (size_t i = 0; i < json_array_size(value); i++)
-        if (test_member(t, json_array_get(value, i), k + 1))
+        if (test_member(t, json_object_get(json_array_get(value, i), t->names[k + 1]), k + 1))
             return true;
     return false;
+}
+
+/* Returns the position after the JSON string that starts at `at`. */
+static const char *skip_string(const char *at)
+{
+    for (at++; *at != '"'; at++)
+        if (*at == '\\')
+            at++;
+    return at + 1;
+}
+
+/* Returns the value of a member in the text of an object that json.h has written, or NULL. `object` may be NULL or
+ * null. `name` must need no escaping. */
+static const char *find_member(const char *object, const char *name)
+{
+    size_t len = strlen(name);
+    if (object == NULL || *object != '{')
+        return NULL;
+    const char *at = object + 1;
+    for (unsigned depth = 1; depth > 0;) {
+        if (*at != '"') {
+            depth += (unsigned)(*at == '{') - (unsigned)(*at == '}');
+            at++;
+            continue;
+        }
+        const char *text = at + 1;
+        at = skip_string(at);
+        if (depth == 1 && *at == ':' && at == text + len + 1 && memcmp(text, name, len) == 0)
+            return at + strspn(at, ": ");
+    }
+    return NULL;
+}
+
+/* Parses only the member that the test is about, because the whole element would take several times as long. */
+static bool test_element(struct filter_parser *p, const struct test *t)
+{
+    size_t k = 0;
+    const char *text = find_member(p->element, t->names[0]);
+    while (t->types[k] == SELECT_OBJECT)
+        text = find_member(text, t->names[++k]);
+    json_t *value = text != NULL ? json_loads(text, JSON_DECODE_ANY | JSON_DISABLE_EOF_CHECK, NULL) : NULL;
+    p->has_failed |= text != NULL && value == NULL;
+    bool result = test_member(t, value, k);
+    json_decref(value);
+    return result;
 }
 
 /* ── expressions ── */
@@ -394,7 +439,7 @@ static bool eval_comparison(struct filter_parser *p)
     }
     if (!prepare_test(p, &t))
         return false;
-    return test_member(&t, p->element, 0);
+    return test_element(p, &t);
 }
 
 /* Parses a negation, an expression in parentheses or a comparison, and returns whether p->element satisfies it. The
@@ -486,10 +531,7 @@ static const char *value_of(const char *at)
     at += strspn(at, ", \n");
     if (*at != '"')
         return at;
-    for (at++; *at != '"'; at++)
-        if (*at == '\\')
-            at++;
-    at++;
+    at = skip_string(at);
     return at + strspn(at, ": ");
 }
 
@@ -504,11 +546,9 @@ bool http_filter_apply(const char *text, const struct http_selector *selectors, 
 {
     if (cstr_is_empty(text) || j->out->failed)
         return true;
-    json_t *element = json_loads(value_of(buf_cstr(j->out) + mark->len), JSON_DECODE_ANY, NULL);
-    bool matches = eval_or(&(struct filter_parser){.at = text, .selectors = selectors, .element = element});
-    if (element == NULL) /* jansson has run out of memory; an incomplete list would look valid */
-        j->out->failed = true;
-    json_decref(element);
+    struct filter_parser p = {.at = text, .selectors = selectors, .element = value_of(buf_cstr(j->out) + mark->len)};
+    bool matches = eval_or(&p);
+    j->out->failed |= p.has_failed; /* An incomplete list would look valid. */
     if (!matches)
         http_filter_rewind(j, mark);
     return matches;
