@@ -46,8 +46,16 @@ static void grow(struct buf *b, size_t need)
     b->cap = cap;
 }
 
+/* The usual case, in which an append needs no other test. */
+static bool has_room(const struct buf *b, size_t n)
+{
+    return n < b->cap - b->len && !b->failed && b->limit == 0;
+}
+
 uint8_t *buf_reserve(struct buf *b, size_t n)
 {
+    if (has_room(b, n))
+        return b->data + b->len;
     if (b->limit != 0 && (b->len > b->limit || n > b->limit - b->len))
         b->failed = true;
     if (b->failed)
@@ -83,7 +91,10 @@ struct buf *buf_separate(struct buf *b, const char *separator)
 
 void buf_putc(struct buf *b, char c)
 {
-    buf_append(b, &c, 1);
+    if (has_room(b, 1))
+        b->data[b->len++] = (uint8_t)c;
+    else
+        buf_append(b, &c, 1);
 }
 
 void buf_printf(struct buf *b, const char *fmt, ...)

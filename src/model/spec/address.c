@@ -275,6 +275,8 @@ bool host_is_loopback(const char *host)
     }
     if (inet_aton(host, &v4) != 0) /* Unlike inet_pton, it accepts forms such as 127.1, as resolvers do. */
         return is_loopback_v4((const uint8_t *)&v4);
+    if (strcasestr(host, "lo") == NULL) /* All the names have that, and fnmatch is slow. */
+        return false;
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (fnmatch(names[i], host, FNM_CASEFOLD) == 0)
             return true;

@@ -54,8 +54,8 @@ bool hostnet_ip_equal(const struct hostnet_ip *a, const struct hostnet_ip *b)
 static struct hostnet_ip masked(const struct hostnet_ip *ip, unsigned prefix_len)
 {
     struct hostnet_ip out = *ip;
-    for (unsigned bit = prefix_len; bit < ip->len * 8u; bit++)
-        out.bytes[bit / 8] &= (uint8_t) ~(0x80 >> bit % 8);
+    for (unsigned at = prefix_len / 8; at < ip->len; at++)
+        out.bytes[at] &= at == prefix_len / 8 ? (uint8_t)(0xff00 >> prefix_len % 8) : 0;
     return out;
 }
 
