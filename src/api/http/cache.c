@@ -4,12 +4,14 @@
  * The version covers more than the service's revision, because check output can change without a new revision. */
 #include "api/http/cache.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "api/http/consul/nodes.h"
 #include "base/array.h"
 #include "base/hash.h"
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
 
@@ -22,6 +24,7 @@ struct http_cache_slot {
     struct http_response *response; /* NULL if the slot is unused */
     const struct http_route *route;
     uint64_t version;
+    uint64_t n_requests, generation; /* those of the server when the response was begun */
     size_t len;
     char key[CACHE_KEY_MAX];
 };
@@ -112,19 +115,46 @@ static void key_append(struct http_cache_key *key, const char *text)
     key->len += size;
 }
 
-/* Builds the key of a request and returns its slot, or NULL if the key is too long. */
+static bool lists_all_services(const struct http_call *call)
+{
+    return call->route->right == RIGHT_ANY;
+}
+
+/* Appends what distinguishes clients that may see different lists of all services. The right to write reveals the
+ * output of checks, which the catalog does not have. */
+static void key_append_rights(struct http_cache_key *key, const struct http_call *call)
+{
+    const struct access_client *c = &call->access;
+    bool is_catalog = ascii_has_prefix(call->route->pattern, "/v1/catalog/");
+    char text[32];
+    if (http_is_allowed(call, is_catalog ? RIGHT_READ : RIGHT_WRITE, NULL)) {
+        key_append(key, "all");
+    } else if (c->operators != NULL && access_is_limited_by_user(c) && *c->verdict == OPERATOR_UNSURE) {
+        key->len = 0; /* It may turn out to be an operator while it writes the list. */
+    } else if (http_is_allowed(call, RIGHT_READ, NULL) && !access_may_write_some(c)) {
+        key_append(key, "read");
+    } else {
+        snprintf(text, sizeof(text), "%p", (const void *)c->token); /* It is unique within a generation. */
+        key_append(key, text);
+    }
+}
+
+/* Builds the key of a request and returns its slot, or NULL if the request shares no response. */
 static struct http_cache_slot *slot_of(struct http_call *call, struct http_cache_key *key)
 {
     const struct http_target *t = &call->request->target;
     struct http_cache *c = call->server->cache;
+    if (lists_all_services(call) && (call->is_timed_out || http_client_index(call) == 0))
+        return NULL;
     key->len = 1;
-    key->text[0] = (char)call->is_synced;      /* affects the X-Consul-Effective-Consistency header */
-    key_append(key, call->server->datacenter); /* a reload can change it */
-    key_append(key, call->server->has_agent_per_host ? "h" : ""); /* likewise; it affects the nodes */
+    key->text[0] = (char)call->is_synced; /* affects the X-Consul-Effective-Consistency header */
     if (cstr_equal(http_param(call, "near"), "_agent"))
         key_append(key, consul_agent_name(call));
-    key_append(key, call->args[0]);
-    key_append(key, http_is_allowed(call, RIGHT_WRITE, call->args[0]) ? "w" : ""); /* affects check output */
+    key_append(key, cstr_or_empty(call->args[0]));
+    if (lists_all_services(call))
+        key_append_rights(key, call);
+    else
+        key_append(key, http_is_allowed(call, RIGHT_WRITE, call->args[0]) ? "w" : ""); /* affects check output */
     for (size_t i = 0; i < t->n_params; i++) {
         if (is_ignored_param(t->params[i].name))
             continue;
@@ -143,7 +173,9 @@ bool http_cache_find(struct http_call *call, uint64_t version)
     if (s == NULL || s->response == NULL)
         return false;
     bool has_same_key = s->route == call->route && s->len == key.len && memcmp(s->key, key.text, key.len) == 0;
-    if (!has_same_key || s->version != version || s->response->body.failed)
+    if (!has_same_key || s->version != version || s->generation != call->server->generation || s->response->body.failed)
+        return false;
+    if (lists_all_services(call) && call->request->number > s->n_requests)
         return false;
     http_response_unref(call->response);
     call->response = http_response_ref(s->response);
@@ -164,6 +196,8 @@ void http_cache_put(struct http_call *call, uint64_t version)
     s->response = http_response_ref(call->response);
     s->route = call->route;
     s->version = version;
+    s->n_requests = call->server->n_requests;
+    s->generation = call->server->generation;
     s->len = key.len;
     memcpy(s->key, key.text, key.len);
     c->bytes += s->response->body.len;

@@ -1,5 +1,8 @@
 /* Caches the encoded HTTP responses that describe one service. When a change wakes thousands of blocking queries, the
- * response is encoded once and shared by all of them. */
+ * response is encoded once and shared by all of them.
+ *
+ * A list of the whole registry, which is that of a route with RIGHT_ANY, has inputs that no version covers. It is
+ * therefore shared only by the blocking queries that had arrived before it was begun, and have not timed out. */
 #ifndef API_HTTP_CACHE_H
 #define API_HTTP_CACHE_H
 

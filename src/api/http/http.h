@@ -69,6 +69,7 @@ struct http_request {
     bool is_browser;  /* the User-Agent is a browser's; a page cannot hide this in a cross-site request */
     const char *body; /* NUL-terminated; "" if there is no body */
     size_t body_len;
+    uint64_t number; /* http_server.n_requests after it has been received */
 };
 
 /* ── responses ── */
@@ -108,7 +109,7 @@ void http_response_header(struct http_response *r, const char *name, const char 
 
 enum http_topic {
     TOPIC_SERVICE, /* any change of this service or one of its instances */
-    TOPIC_CATALOG, /* an instance of any service is registered, replaced or removed */
+    TOPIC_CATALOG, /* an instance of any service is registered, replaced or removed, or a node changes */
     TOPIC_ALL,     /* any registry change */
 };
 
@@ -177,9 +178,13 @@ struct http_server {
     struct http_ids *ids;          /* the creator of this struct frees `ids` and `cache` */
     struct http_cache *cache;
     uint64_t catalog_revision, removal_revision; /* last TOPIC_CATALOG change; last removal of a service */
-    const struct alert_tracker *alert_events;    /* alert events for /v1/history */
-    const struct host_reports *host_reports;     /* may be NULL */
-    struct notify *notify;                       /* for the silences; may be NULL */
+    uint64_t node_revision; /* last change that may have altered the nodes that a reader of all services sees */
+    uint64_t node_inputs;   /* `generation` and the registry's changes of claims at that time */
+    uint64_t generation;    /* increases when the settings, the tokens or the servers change */
+    uint64_t n_requests;    /* that have been received completely */
+    const struct alert_tracker *alert_events; /* alert events for /v1/history */
+    const struct host_reports *host_reports;  /* may be NULL */
+    struct notify *notify;                    /* for the silences; may be NULL */
     struct querylog *querylog;
     struct answer_reader *reader; /* answers DNS queries for /v1/query on this thread; may be NULL */
     struct http_app app;
@@ -216,16 +221,16 @@ struct http_call {
     char check_number[sizeof("65535")]; /* storage for event.u.report.check */
     struct http_wait wait;              /* the condition to wait for after HTTP_WAIT */
     unsigned step;                      /* HTTP_STEP_START, plus one for each event result */
-    unsigned n_writes;           /* completed runs of consul_run_registration, for a request that needs several */
-    const struct effect *result; /* result of the previous event; valid only while the handler runs */
-    bool is_consul;              /* the route is in http_consul_routes, so responses get Consul's headers */
-    bool is_timed_out;           /* the wait expired without a change */
-    bool is_synced;              /* for ?consistent: this node has caught up with earlier cluster writes */
-    size_t filter_cost;          /* time spent on ?filter, as the number of bytes that could be written instead */
-    unsigned list_pass;          /* for the callbacks of a list: the number of services that it has left behind */
-    void *state;                 /* handler data that persists between runs */
+    unsigned n_writes;               /* completed runs of consul_run_registration, for a request that needs several */
+    const struct effect *result;     /* result of the previous event; valid only while the handler runs */
+    bool is_consul;                  /* the route is in http_consul_routes, so responses get Consul's headers */
+    bool is_timed_out;               /* the wait expired without a change */
+    bool is_synced;                  /* for ?consistent: this node has caught up with earlier cluster writes */
+    size_t filter_cost;              /* time spent on ?filter, as the number of bytes that could be written instead */
+    unsigned list_pass;              /* for the callbacks of a list: the number of services that it has left behind */
+    struct list_memory *list_memory; /* likewise: what they remember */
+    void *state;                     /* handler data that persists between runs */
     void (*free_state)(void *state);
-    size_t state_bytes; /* the size of a `state` that grows with the response; it counts as a buffer */
 };
 
 struct http_route {

@@ -23,6 +23,7 @@ struct list_writer {
     uint64_t last_order; /* Instances that were registered after this one are omitted. */
     uint64_t cursor;     /* for http_list_kind.other */
     unsigned pass;       /* becomes http_call.list_pass */
+    struct list_memory memory;
     bool is_done;
     bool lists_chosen_services; /* visits only the caller's service and those from kind->next, not all services */
 };
@@ -37,10 +38,13 @@ struct list_stream {
 
 /* ── writing ── */
 
-/* Starts the walk at the first instance of `s`, which may be NULL, and notes its newest instance in w->last_order. */
-static void start_service_walk(struct list_writer *w, struct registry *r, struct service *s)
+/* Starts the walk at the first instance of `s` or, if that is NULL, before all services. Notes the newest instance of
+ * `s` in w->last_order. */
+static void start_walk(struct list_writer *w, const struct http_call *call, struct service *s)
 {
-    registry_walk(r, s, &w->walk);
+    registry_walk(call->server->deps->registry, s, &w->walk);
+    if (w->kind->limit != NULL)
+        w->kind->limit(call, &w->walk);
     w->last_order = 0;
     if (s != NULL && s->n_registered > 0)
         w->last_order = CONTAINER_OF(s->ordered.prev, struct instance, link)->order;
@@ -50,6 +54,15 @@ static void writer_copy(struct list_writer *to, const struct list_writer *from)
 {
     *to = *from;
     registry_walk_copy(&to->walk, &from->walk);
+    if (from->memory.block != NULL)
+        to->memory.block = memcpy(xmalloc(from->memory.bytes), from->memory.block, from->memory.bytes);
+}
+
+static void writer_end(struct list_writer *w) /* It may be repeated. */
+{
+    registry_walk_end(&w->walk);
+    free(w->memory.block);
+    w->memory = (struct list_memory){.block = NULL};
 }
 
 /* Passes the next instance of the current service to kind->instance. Returns false if there is none, or no such
@@ -76,7 +89,7 @@ static bool enter_chosen_service(struct list_writer *w, struct http_call *call)
     if (s == NULL)
         return false;
     registry_walk_end(&w->walk);
-    start_service_walk(w, call->server->deps->registry, s);
+    start_walk(w, call, s);
     return true;
 }
 
@@ -120,6 +133,7 @@ static void write_slice(struct list_writer *w, struct http_call *call, struct bu
     w->json.out = out;
     call->filter_cost = 0;
     call->list_pass = w->pass;
+    call->list_memory = &w->memory;
     for (int n = 0; n < STEPS_MAX && !w->is_done; n++) {
         if (out->failed || out->len >= end || call->filter_cost >= COST_MAX)
             break;
@@ -128,10 +142,10 @@ static void write_slice(struct list_writer *w, struct http_call *call, struct bu
     w->pass = call->list_pass;
     if (!w->is_done)
         return;
-    registry_walk_end(&w->walk);
     if (w->kind->last != NULL)
         w->kind->last(call, &w->json);
     json_close(&w->json, w->kind->bracket == '[' ? ']' : '}');
+    writer_end(w);
 }
 
 /* Writes the first slice to call->response. If the list is longer, the response keeps the writer. */
@@ -147,13 +161,13 @@ static void write_first(struct http_call *call, struct list_writer *w)
         r->writer = xmalloc(sizeof(*w));
         writer_copy(r->writer, w);
     }
-    registry_walk_end(&w->walk);
+    writer_end(w);
 }
 
 void http_list_writer_free(struct list_writer *w)
 {
     if (w != NULL)
-        registry_walk_end(&w->walk);
+        writer_end(w);
     free(w);
 }
 
@@ -163,7 +177,7 @@ static void free_stream(struct http_stream *s)
 {
     struct list_stream *l = CONTAINER_OF(s, struct list_stream, stream);
     if (l->head == NULL)
-        registry_walk_end(&l->own.walk);
+        writer_end(&l->own);
     http_response_unref(l->head);
     free(l);
 }
@@ -183,7 +197,6 @@ static void extend_head(struct list_stream *l, struct http_cache *cache, struct 
     out->failed |= head->body.failed;
     http_response_unref(head);
     l->head = NULL;
-    l->stream.n_bytes = 0;
 }
 
 /* Copies up to `budget` unsent bytes of the head, the stored start of the list, to `out`. Returns HTTP_PUMP_END once
@@ -210,6 +223,7 @@ static enum http_pump pump(struct http_stream *s, const struct http_server *serv
     if (l->head != NULL)
         return send_head(l, out, budget);
     write_slice(&l->own, l->call, out, budget);
+    l->stream.n_bytes = l->own.memory.bytes;
     return l->own.is_done ? HTTP_PUMP_END : HTTP_PUMP_MORE;
 }
 
@@ -227,23 +241,28 @@ enum http_outcome http_list_respond(struct http_call *call)
     call->response->n_headers = head->n_headers;
     *l = (struct list_stream){.stream = {.pump = pump, .free = free_stream}, .call = call, .head = head};
     if (head->total_bytes == NULL) /* It is not in the cache. */
-        l->stream.n_bytes = head->body.len;
+        l->stream.n_bytes = head->body.len + head->writer->memory.bytes;
     call->stream = &l->stream;
     return HTTP_STREAM;
 }
 
-enum http_outcome http_list(struct http_call *call, const struct http_list_kind *kind)
+void http_list_begin_all(struct http_call *call, const struct http_list_kind *kind)
 {
     struct list_writer w = {.kind = kind};
-    registry_walk(call->server->deps->registry, NULL, &w.walk);
+    start_walk(&w, call, NULL);
     write_first(call, &w);
+}
+
+enum http_outcome http_list(struct http_call *call, const struct http_list_kind *kind)
+{
+    http_list_begin_all(call, kind);
     return http_list_respond(call);
 }
 
 void http_list_begin(struct http_call *call, const struct http_list_kind *kind, struct service *s)
 {
     struct list_writer w = {.kind = kind, .lists_chosen_services = true};
-    start_service_walk(&w, call->server->deps->registry, s);
+    start_walk(&w, call, s);
     write_first(call, &w);
 }
 

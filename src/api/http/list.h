@@ -10,6 +10,12 @@
 #include "base/json.h"
 #include "api/http/http.h"
 
+/* One allocation in which the callbacks of a list keep data. The list copies and frees it. */
+struct list_memory {
+    void *block; /* NULL at first */
+    size_t bytes;
+};
+
 struct http_list_kind {
     char bracket;              /* '[' or '{' */
     bool lists_empty_services; /* includes configured services without instances */
@@ -19,6 +25,8 @@ struct http_list_kind {
     void (*instance)(struct http_call *call, struct json *j, struct instance *i);
     void (*first)(struct http_call *call, struct json *j); /* optional; called after the opening bracket */
     void (*last)(struct http_call *call, struct json *j);  /* optional; called before the closing bracket */
+    /* Optional. Limits the new cursor to fewer instances, which include all that have output. */
+    void (*limit)(const struct http_call *call, struct registry_cursor *walk);
     /* Optional, for http_list_service. Returns the service to list after the current one, or NULL at the end. */
     struct service *(*next)(struct http_call *call, struct json *j);
     /* For a list of something other than services and instances. Writes at most one element, and advances *cursor,
@@ -34,8 +42,9 @@ enum http_outcome http_list(struct http_call *call, const struct http_list_kind 
 enum http_outcome http_list_service(struct http_call *call, const struct http_list_kind *kind, struct service *s);
 /* Writes the first slice of a list over the instances of `s` to call->response; http_list_respond must follow. In
  * between, the response may be cached, and equivalent requests then share the work. The callbacks may receive the call
- * of any of them, so they must not use call->state. */
+ * of any of them, so they must keep data in call->list_memory instead of call->state. */
 void http_list_begin(struct http_call *call, const struct http_list_kind *kind, struct service *s);
+void http_list_begin_all(struct http_call *call, const struct http_list_kind *kind); /* likewise, for all services */
 /* Completes a call whose response comes from http_list_begin or the cache. Returns HTTP_RESPONDED if it holds a whole,
  * short list, or if its body has failed. Otherwise replaces it with a response that has the same headers and streams
  * the body, and returns HTTP_STREAM. */

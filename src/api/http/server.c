@@ -3,6 +3,7 @@
 #include "base/minmax.h"
 #include "api/http/consul/ids.h"
 #include "api/http/http.h"
+#include "model/registry/host_name.h"
 
 #define US_PER_INDEX   16
 #define INDEX_BASE_MAX UINT64_C(90000000000000) /* leaves 10^13 indexes for the changes after the first revision */
@@ -45,6 +46,13 @@ bool http_server_changed(struct http_server *s, const struct registry_change *x)
         raise_to(&s->catalog_revision, x->revision);
     if (x->is_removed && x->service->n_registered == 0)
         raise_to(&s->removal_revision, x->revision);
-    http_ids_change(s, x);
-    return is_catalog;
+
+    /* The name of a node also depends on inputs that have no revision. Their change counts with the next one. */
+    uint64_t inputs = s->generation + registry_claim_changes(s->deps->registry);
+    bool affects_nodes = http_ids_change(s, x) || inputs != s->node_inputs;
+    if (affects_nodes && x->revision > s->node_revision)
+        s->node_inputs = inputs;
+    if (affects_nodes)
+        raise_to(&s->node_revision, x->revision);
+    return is_catalog || affects_nodes;
 }

@@ -97,6 +97,7 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
                                      .node = "n1",
                                      .node_address = "10.1.1.1",
                                      .catalog_revision = START_REVISION,
+                                     .node_revision = START_REVISION,
                                      .removal_revision = START_REVISION};
     w->server.ids = http_ids_new(w->registry, 1);
     w->server.cache = http_cache_new(1);
@@ -193,6 +194,7 @@ int http_fetch_as(struct http_fixture *w, const char *token, const char *line, c
     struct http_request request = {
         .method = method_of(line), .method_name = "X", .token = token, .body = body, .body_len = strlen(body)};
     request.client.is_local = true;
+    request.number = ++w->server.n_requests;
     request.host = w->host;
     request.origin = w->origin;
     struct http_call call = {.server = &w->server, .request = &request};

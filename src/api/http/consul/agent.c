@@ -52,7 +52,8 @@ static void list_service(struct http_call *call, struct json *j, struct instance
 
 enum http_outcome consul_agent_services(struct http_call *call)
 {
-    static const struct http_list_kind kind = {.bracket = '{', .instance = list_service};
+    static const struct http_list_kind kind = {
+        .bracket = '{', .instance = list_service, .limit = consul_limit_to_agent};
     return consul_list(call, 0, &kind);
 }
 
@@ -106,7 +107,7 @@ static void list_checks(struct http_call *call, struct json *j, struct instance 
 
 enum http_outcome consul_agent_checks(struct http_call *call)
 {
-    static const struct http_list_kind kind = {.bracket = '{', .instance = list_checks};
+    static const struct http_list_kind kind = {.bracket = '{', .instance = list_checks, .limit = consul_limit_to_agent};
     return consul_list(call, 0, &kind);
 }
 
@@ -185,14 +186,18 @@ static void list_health(struct http_call *call, struct json *j, struct instance 
 }
 
 /* Returns the worst status among the instances of `s` that belong to the agent, or CHECK_NONE without any. */
-static enum check_status worst_status_on_agent(const struct http_call *call, const struct service *s)
+static enum check_status worst_status_on_agent(const struct http_call *call, struct service *s)
 {
     enum check_status worst = CHECK_NONE;
-    LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
+    struct registry_cursor walk;
+    registry_walk(call->server->deps->registry, s, &walk);
+    consul_limit_to_agent(call, &walk);
+    for (const struct instance *i; (i = registry_walk_instance(&walk)) != NULL;) {
         enum check_status status = consul_own_status(i);
         if (status > worst && consul_is_on_agent(call, i))
             worst = status;
     }
+    registry_walk_end(&walk);
     return worst;
 }
 
@@ -200,13 +205,15 @@ static enum check_status worst_status_on_agent(const struct http_call *call, con
  * reflects the worst of them, and is 404 if there are none. */
 enum http_outcome consul_agent_health_name(struct http_call *call)
 {
-    static const struct http_list_kind kind = {.bracket = '[', .instance = list_health};
+    static const struct http_list_kind kind = {.bracket = '[', .instance = list_health, .limit = consul_limit_to_agent};
     struct service *s = registry_service(call->server->deps->registry, call->args[0]);
     if (s == NULL)
         return respond_not_found(call, "ServiceName");
-    if (worst_status_on_agent(call, s) == CHECK_NONE)
-        address_server(call);
     enum check_status worst = worst_status_on_agent(call, s);
+    if (worst == CHECK_NONE) {
+        address_server(call);
+        worst = worst_status_on_agent(call, s);
+    }
     if (worst == CHECK_NONE)
         return respond_not_found(call, "ServiceName");
     struct json j;

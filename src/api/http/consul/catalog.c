@@ -11,7 +11,7 @@
 
 #define SET_SLOTS_MIN 16
 
-/* A table with linear probing, in call->state. It holds only keyed hashes, because each reader has its own and a
+/* A table with linear probing, in call->list_memory. It holds only keyed hashes, because each list has its own and a
  * service can have tens of thousands of tags. */
 struct name_set {
     uint64_t key;
@@ -22,6 +22,7 @@ struct name_set {
 /* Returns false if the set has the hash already. */
 static bool insert_hash(struct name_set *set, uint64_t hash)
 {
+    hash |= 1;
     size_t at = (size_t)(hash >> 1) & (set->n_slots - 1);
     for (; set->slots[at] != 0; at = (at + 1) & (set->n_slots - 1))
         if (set->slots[at] == hash)
@@ -34,28 +35,27 @@ static bool insert_hash(struct name_set *set, uint64_t hash)
 /* Creates the set, or doubles its size. */
 static void grow_set(struct http_call *call)
 {
-    struct name_set *old = call->state;
+    struct list_memory *memory = call->list_memory;
+    struct name_set *old = memory->block;
     size_t n_slots = old != NULL ? 2 * old->n_slots : SET_SLOTS_MIN;
-    call->state_bytes = sizeof(struct name_set) + n_slots * sizeof(uint64_t);
-    struct name_set *set = xcalloc(1, call->state_bytes);
+    memory->bytes = sizeof(struct name_set) + n_slots * sizeof(uint64_t);
+    struct name_set *set = xcalloc(1, memory->bytes);
     set->key = old != NULL ? old->key : rng_u64(&call->server->rng);
     set->n_slots = n_slots;
     for (size_t k = 0; old != NULL && k < old->n_slots; k++)
         if (old->slots[k] != 0)
             insert_hash(set, old->slots[k]);
     free(old);
-    call->state = set;
-    call->free_state = free;
+    memory->block = set;
 }
 
-/* Creates the set if necessary. Returns false if it has the name already. */
-static bool add_to_set(struct http_call *call, const char *name)
+/* Returns the set, which it creates if necessary, with room for one more hash. */
+static struct name_set *open_set(struct http_call *call)
 {
-    const struct name_set *old = call->state;
+    const struct name_set *old = call->list_memory->block;
     if (old == NULL || old->n >= old->n_slots / 4 * 3)
         grow_set(call);
-    struct name_set *set = call->state;
-    return insert_hash(set, hash_text(name, set->key) | 1);
+    return call->list_memory->block;
 }
 
 /* ── instances of one service ── */
@@ -119,29 +119,30 @@ static bool is_selected(struct http_call *call, struct json *j, struct instance 
 }
 
 /* Adds the instance's tags to the array of its service, which the first selected instance opens. While that array is
- * open, call->state is the set of the tags written so far. */
+ * open, the list has a set of the tags written so far. */
 static void list_tags(struct http_call *call, struct json *j, struct instance *i)
 {
     if (!is_selected(call, j, i))
         return;
-    if (call->state == NULL) {
+    if (call->list_memory->block == NULL) {
         grow_set(call);
         json_name(j, i->service->name);
         json_open(j, NULL, '[');
     }
-    for (uint16_t k = 0; k < i->spec->n_tags; k++)
-        if (add_to_set(call, i->spec->more->tags[k]))
+    for (uint16_t k = 0; k < i->spec->n_tags; k++) {
+        struct name_set *set = open_set(call);
+        if (insert_hash(set, hash_text(i->spec->more->tags[k], set->key)))
             json_text(j, NULL, i->spec->more->tags[k]);
+    }
 }
 
-/* Closes the array of tags that list_tags has opened, if any, and frees the set of written tags in call->state. */
+/* Closes the array of tags that list_tags has opened, if any, and frees the set of written tags. */
 static void close_tags(struct http_call *call, struct json *j)
 {
-    if (call->state != NULL)
+    if (call->list_memory->block != NULL)
         json_close(j, ']');
-    free(call->state);
-    call->state = NULL;
-    call->state_bytes = 0;
+    free(call->list_memory->block);
+    *call->list_memory = (struct list_memory){.block = NULL};
 }
 
 /* Called before the instances of each service, to end the tags of the previous one. */
@@ -156,9 +157,7 @@ enum http_outcome consul_catalog_services(struct http_call *call)
     static const struct http_list_kind kind = {
         .bracket = '{', .service = next_service, .instance = list_tags, .last = close_tags};
     uint64_t index = http_index(call->server, call->server->catalog_revision);
-    if (http_wait_if_unchanged(call, TOPIC_CATALOG, NULL, index))
-        return HTTP_WAIT;
-    return consul_list(call, index, &kind);
+    return consul_list_when_changed(call, TOPIC_CATALOG, index, &kind);
 }
 
 /* ── nodes ── */
@@ -178,12 +177,13 @@ static void write_node(struct http_call *call, struct json *j, const struct inst
 static const struct instance *find_node_description(const struct http_call *call, const char *node)
 {
     const struct http_server *s = call->server;
-    const struct instance *founder = http_ids_node_founder(s, node);
+    bool is_uniform = http_ids_node_is_uniform(s->ids, node);
+    const struct instance *founder = is_uniform ? NULL : http_ids_node_founder(s, node);
     const struct instance *guest = NULL;
     for (const struct instance *i = http_ids_node_instance(s, node); i != NULL; i = http_ids_node_next(s, i)) {
         if (!http_is_allowed(call, RIGHT_READ, i->service->name) || consul_is_on_reserved_node(s, i))
             continue;
-        if (!http_is_node_guest(i, founder))
+        if (is_uniform || !http_is_node_guest(i, founder))
             return i;
         if (guest == NULL)
             guest = i;
@@ -195,14 +195,12 @@ static const struct instance *find_node_description(const struct http_call *call
  * written once, at the first of them in the list. */
 static void list_node(struct http_call *call, struct json *j, struct instance *i)
 {
+    const uint64_t key = open_set(call)->key;
+    bool has_claim = attribute_count(i->spec, ATTRIBUTE_HOST_NAME) > 0; /* Its node then takes long to decide. */
+    if (has_claim && !insert_hash(open_set(call), consul_node_description(i, key)))
+        return;
     const char *node = consul_node_name(call->server, i);
-    if (consul_is_server(call->server, node))
-        return;
-    const struct instance *newest = http_ids_node_instance(call->server, node);
-    if (newest == NULL)
-        return;
-    const char *common_spelling = consul_node_name(call->server, newest); /* Its instances may differ in case. */
-    if (!add_to_set(call, common_spelling))
+    if (consul_is_server(call->server, node) || !insert_hash(open_set(call), consul_node_hash(node, key)))
         return;
     const struct instance *description = find_node_description(call, node);
     if (description != NULL)
@@ -224,13 +222,12 @@ enum http_outcome consul_catalog_nodes(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .first = list_servers, .instance = list_node};
     const struct http_server *s = call->server;
-    uint64_t revision = s->catalog_revision;
+    uint64_t revision = s->node_revision;
+    if (!http_is_allowed(call, RIGHT_READ, NULL)) /* Any instance may be the first or last that it sees on a node. */
+        revision = MAX(revision, s->catalog_revision);
     if (s->nodes != NULL)
         revision = MAX(revision, s->nodes->revision);
-    uint64_t index = http_index(s, revision);
-    if (http_wait_if_unchanged(call, TOPIC_CATALOG, NULL, index))
-        return HTTP_WAIT;
-    return consul_list(call, index, &kind);
+    return consul_list_when_changed(call, TOPIC_CATALOG, http_index(s, revision), &kind);
 }
 
 /* catalog/node-services has an array of services where catalog/node has an object. */
@@ -281,8 +278,11 @@ static bool node_exists(const struct http_call *call, const char *name)
  * values with status 200. Supports blocking queries. */
 enum http_outcome consul_catalog_node(struct http_call *call)
 {
-    static const struct http_list_kind kind = {
-        .bracket = '{', .first = open_node, .instance = list_of_node, .last = close_services};
+    static const struct http_list_kind kind = {.bracket = '{',
+                                               .first = open_node,
+                                               .instance = list_of_node,
+                                               .last = close_services,
+                                               .limit = consul_limit_to_node};
     uint64_t index = http_latest_index(call->server);
     if (http_wait_if_unchanged(call, TOPIC_ALL, NULL, index))
         return HTTP_WAIT;

@@ -16,6 +16,10 @@
 void consul_begin(struct http_call *call, uint64_t index, struct json *j);
 /* Starts a response like consul_begin and streams a list as its body. */
 enum http_outcome consul_list(struct http_call *call, uint64_t index, const struct http_list_kind *kind);
+/* Like consul_list, for a blocking query that waits for `topic` until `index` is newer than the client's. The queries
+ * that a change wakes share the response. */
+enum http_outcome consul_list_when_changed(struct http_call *call, enum http_topic topic, uint64_t index,
+                                           const struct http_list_kind *kind);
 /* Responds with an array, calling kind->instance for each instance of the service named in the path. Supports blocking
  * queries and caches the response. */
 enum http_outcome consul_list_instances(struct http_call *call, const struct http_list_kind *kind);

@@ -152,19 +152,18 @@ static void list_in_state(struct http_call *call, struct json *j, struct instanc
         write_checks(call, j, i, call->args[0]);
 }
 
-/* Responds with the list, or blocks the query until anything in the registry changes. */
-static enum http_outcome list_when_changed(struct http_call *call, const struct http_list_kind *kind)
+/* No check is shown as worse than its instance. */
+static void limit_to_state(const struct http_call *call, struct registry_cursor *walk)
 {
-    uint64_t index = http_latest_index(call->server);
-    if (http_wait_if_unchanged(call, TOPIC_ALL, NULL, index))
-        return HTTP_WAIT;
-    return consul_list(call, index, kind);
+    if (!matches_state(call->args[0], CHECK_PASSING))
+        registry_walk_unwell(walk);
 }
 
 enum http_outcome consul_health_state(struct http_call *call)
 {
-    static const struct http_list_kind kind = {.bracket = '[', .first = nodes_in_state, .instance = list_in_state};
-    return list_when_changed(call, &kind);
+    static const struct http_list_kind kind = {
+        .bracket = '[', .first = nodes_in_state, .instance = list_in_state, .limit = limit_to_state};
+    return consul_list_when_changed(call, TOPIC_ALL, http_latest_index(call->server), &kind);
 }
 
 /* Writes the instance's checks if it is on the node that the path names. */
@@ -176,6 +175,7 @@ static void list_of_node(struct http_call *call, struct json *j, struct instance
 
 enum http_outcome consul_health_node(struct http_call *call)
 {
-    static const struct http_list_kind kind = {.bracket = '[', .first = check_of_node, .instance = list_of_node};
-    return list_when_changed(call, &kind);
+    static const struct http_list_kind kind = {
+        .bracket = '[', .first = check_of_node, .instance = list_of_node, .limit = consul_limit_to_node};
+    return consul_list_when_changed(call, TOPIC_ALL, http_latest_index(call->server), &kind);
 }

@@ -37,9 +37,13 @@ struct consul_id_entry {
     struct map_node by_instance;
     struct list duplicates; /* ring of entries with the same kind and text, newest first */
     struct instance *instance;
-    const char *text; /* borrowed from the instance spec */
+    const char *text;     /* borrowed from the instance spec */
+    uint64_t description; /* for ENTRY_NODE; see consul_node_description */
+    /* If is_newest, the entries of the ring that have is_hostless set, and the neighbours whose descriptions differ. */
+    uint32_t n_hostless, n_differences;
     uint8_t kind;
     bool is_newest;
+    bool is_hostless; /* The instance has no recorded_node. */
 };
 
 /* Records that a host has had an instance with some ServiceID. */
@@ -85,11 +89,7 @@ static uint64_t hash_of(const struct http_ids *ids, uint8_t kind, const char *te
 {
     if (kind != ENTRY_NODE)
         return hash_text(text, ids->key + kind);
-    char lower[CONSUL_ID_MAX];
-    size_t len = strnlen(text, sizeof(lower));
-    for (size_t k = 0; k < len; k++)
-        lower[k] = ascii_to_lower(text[k]);
-    return hash_bytes(lower, len, ids->key + kind);
+    return consul_node_hash(text, ids->key + kind);
 }
 
 static bool entry_matches(const struct consul_id_entry *e, uint8_t kind, const char *text)
@@ -131,6 +131,30 @@ static struct consul_id_entry *entry_of(const struct http_ids *ids, const struct
     return NULL;
 }
 
+/* Adds an entry of a ring to the counts in `newest`, or with a `change` of -1 takes it out. */
+static void count_entry(struct consul_id_entry *newest, const struct consul_id_entry *e, int change)
+{
+    uint64_t before = CONTAINER_OF(e->duplicates.prev, struct consul_id_entry, duplicates)->description;
+    uint64_t after = CONTAINER_OF(e->duplicates.next, struct consul_id_entry, duplicates)->description;
+    int n_added = (before != e->description) + (e->description != after) - (before != after);
+    newest->n_differences += (uint32_t)(change * n_added);
+    newest->n_hostless += (uint32_t)(change * e->is_hostless);
+}
+
+/* Returns the first entry of a ring without reading a text. The keyed hash, which all entries keep, stands for it. */
+static struct consul_id_entry *newest_of(const struct http_ids *ids, const struct consul_id_entry *e)
+{
+    return CONTAINER_OF(map_first(&ids->by_text, e->by_text.hash), struct consul_id_entry, by_text);
+}
+
+static void make_newest(struct http_ids *ids, struct consul_id_entry *e, const struct consul_id_entry *former)
+{
+    e->is_newest = true;
+    e->n_hostless = former->n_hostless;
+    e->n_differences = former->n_differences;
+    map_insert(&ids->by_text, &e->by_text, e->by_text.hash);
+}
+
 /* Adds the entry to both maps as the newest with its kind and text. The previous newest one remains only in the ring of
  * duplicates. */
 static void insert(struct http_ids *ids, struct consul_id_entry *e)
@@ -142,8 +166,9 @@ static void insert(struct http_ids *ids, struct consul_id_entry *e)
         before->is_newest = false;
         list_push(&before->duplicates, &e->duplicates);
     }
-    e->is_newest = true;
-    map_insert(&ids->by_text, &e->by_text, hash_of(ids, e->kind, e->text));
+    e->by_text.hash = hash_of(ids, e->kind, e->text);
+    make_newest(ids, e, before != NULL ? before : e);
+    count_entry(e, e, 1);
     map_insert(&ids->by_instance, &e->by_instance, hash_of_instance(ids, e->instance));
 }
 
@@ -152,24 +177,15 @@ static void insert(struct http_ids *ids, struct consul_id_entry *e)
 static void drop(struct http_ids *ids, struct consul_id_entry *e)
 {
     struct consul_id_entry *next = next_entry(e);
+    count_entry(newest_of(ids, e), e, -1);
     if (e->is_newest) {
         map_remove(&ids->by_text, &e->by_text);
-        if (next != NULL) {
-            next->is_newest = true;
-            map_insert(&ids->by_text, &next->by_text, e->by_text.hash);
-        }
+        if (next != NULL)
+            make_newest(ids, next, e);
     }
     list_remove(&e->duplicates);
     map_remove(&ids->by_instance, &e->by_instance);
     free(e);
-}
-
-/* Indexes the instance under `text`, which is borrowed. */
-static void add_entry(struct http_ids *ids, struct instance *i, uint8_t kind, const char *text)
-{
-    struct consul_id_entry *e = xmalloc(sizeof(*e));
-    *e = (struct consul_id_entry){.instance = i, .text = text, .kind = kind};
-    insert(ids, e);
 }
 
 /* Returns the text that may be the name of the instance's node, or NULL. consul_node_name decides whether it is. */
@@ -181,6 +197,17 @@ static const char *recorded_node(const struct instance_spec *spec)
     if (name == NULL)
         name = attribute_text(spec, ATTRIBUTE_CLIENT);
     return name;
+}
+
+/* Indexes the instance under `text`, which is borrowed. */
+static void add_entry(struct http_ids *ids, struct instance *i, uint8_t kind, const char *text)
+{
+    struct consul_id_entry *e = xmalloc(sizeof(*e));
+    *e = (struct consul_id_entry){
+        .instance = i, .text = text, .kind = kind, .is_hostless = recorded_node(i->spec) == NULL};
+    if (kind == ENTRY_NODE)
+        e->description = consul_node_description(i, ids->key);
+    insert(ids, e);
 }
 
 /* Adds entries for the ServiceID and the CheckIDs in the instance's metadata, for its Consul node, and for the cluster
@@ -246,20 +273,36 @@ static void remember_removal(const struct http_server *s, struct instance_spec *
     s->ids->removals[removal.host_and_id % N_REMOVALS] = removal;
 }
 
-void http_ids_change(const struct http_server *s, const struct registry_change *change)
+static bool is_uniform(const struct consul_id_entry *newest)
+{
+    return newest != NULL && !list_is_empty(&newest->duplicates) && newest->n_differences == 0;
+}
+
+/* Returns false if the nodes would be the same without the instance. */
+static bool shapes_node(const struct http_ids *ids, const struct instance *i)
+{
+    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, hash_of_instance(ids, i))
+        if (e->instance == i && e->kind == ENTRY_NODE && !is_uniform(newest_of(ids, e)))
+            return true;
+    return false;
+}
+
+bool http_ids_change(const struct http_server *s, const struct registry_change *change)
 {
     struct http_ids *ids = s->ids;
     struct instance *i = change->instance;
     bool is_removed = change->is_removed;
     bool has_new_spec = change->old_spec != change->new_spec;
     if (i == NULL || (!has_new_spec && !is_removed))
-        return;
+        return false;
+    bool has_shaped_node = shapes_node(ids, i);
     for (struct consul_id_entry *e = entry_of(ids, i); e != NULL; e = entry_of(ids, i))
         drop(ids, e);
     if (is_removed)
         remember_removal(s, change->old_spec);
     else
         index_instance(ids, i);
+    return has_shaped_node || shapes_node(ids, i);
 }
 
 /* ── lookup ── */
@@ -420,12 +463,62 @@ static void consider_candidate(struct id_search *s, struct instance *i)
     }
 }
 
-/* Considers every instance that has this ServiceID or CheckID. */
+/* Looks among the instances of a host, which may be NULL, for one that has a rank and shares the text of `newest`.
+ * Returns false if *found would not be the only one, or if the host has more instances than the text. */
+static bool find_on_host(const struct id_search *s, const char *host, const struct consul_id_entry *newest,
+                         struct instance **found)
+{
+    const struct http_ids *ids = s->call->server->ids;
+    size_t n = 0;
+    struct instance *const *candidates = host != NULL ? registry_host_candidates(ids->registry, host, &n) : NULL;
+    const struct consul_id_entry *in_step = newest;
+    for (size_t k = 0; k < n; k++) {
+        struct instance *i = candidates[k];
+        in_step = next_entry(in_step);
+        if (in_step == NULL)
+            return false;
+        MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, hash_of_instance(ids, i)) {
+            if (e->instance != i || e->by_text.hash != newest->by_text.hash || rank_of(s, i) == RANK_NONE)
+                continue;
+            if (*found != NULL && *found != i)
+                return false;
+            *found = i;
+        }
+    }
+    return true;
+}
+
+/* Considers the instances of the ring that can have a rank. Thousands of hosts may use one ID. Apart from RANK_SOLE and
+ * the hostless ones, an instance has a rank only on the host that the search names, or at the address to register. */
+static void consider_ring(struct id_search *s, const struct consul_id_entry *newest)
+{
+    const struct http_server *server = s->call->server;
+    const char *host = s->node != NULL ? consul_node_host(server, s->node) : consul_agent_host(s->call);
+    struct instance *near = NULL;
+    bool is_narrowed =
+        host != NULL && find_on_host(s, host, newest, &near) && find_on_host(s, s->address, newest, &near);
+    if (is_narrowed && near != NULL)
+        consider_candidate(s, near);
+
+    uint32_t n_hostless = s->node == NULL && s->address == NULL ? newest->n_hostless : 0;
+    for (const struct consul_id_entry *e = newest; e != NULL; e = next_entry(e)) {
+        bool needs_all = !is_narrowed || (s->accepts_sole && !s->is_ambiguous[RANK_SOLE]);
+        if (!needs_all && n_hostless == 0)
+            return;
+        if (needs_all || e->is_hostless)
+            consider_candidate(s, e->instance);
+        if (e->is_hostless && n_hostless > 0)
+            n_hostless--;
+    }
+}
+
+/* Considers the instances that have this ServiceID or CheckID. */
 static void consider_all(struct id_search *s, uint8_t kind, const char *text)
 {
     struct http_ids *ids = s->call->server->ids;
-    for (struct consul_id_entry *e = first_entry(ids, kind, text); e != NULL; e = next_entry(e))
-        consider_candidate(s, e->instance);
+    const struct consul_id_entry *newest = first_entry(ids, kind, text);
+    if (newest != NULL)
+        consider_ring(s, newest);
     if (kind != ENTRY_SERVICE)
         return;
     struct instance *implicit = find_implicit(ids, text);
@@ -567,6 +660,11 @@ struct instance *http_ids_node_next(const struct http_server *s, const struct in
         if (e->instance == i && names_its_node(s, e))
             return first_on_node(s, next_entry(e));
     return NULL;
+}
+
+bool http_ids_node_is_uniform(const struct http_ids *ids, const char *node)
+{
+    return is_uniform(first_entry(ids, ENTRY_NODE, node));
 }
 
 const struct instance *http_ids_node_founder(const struct http_server *s, const char *node)

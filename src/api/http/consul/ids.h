@@ -25,8 +25,9 @@ struct http_ids;
 /* Indexes all registered instances. `key` is a random hash seed. */
 struct http_ids *http_ids_new(struct registry *registry, uint64_t key);
 void http_ids_free(struct http_ids *ids); /* accepts NULL */
-/* Call for every applied registry change. Updates the entries of an instance that has a new spec or was removed. */
-void http_ids_change(const struct http_server *s, const struct registry_change *change);
+/* Call for every applied registry change. Updates the entries of an instance that has a new spec or was removed.
+ * Returns true if that may add, alter or remove a node other than a server, for a client that reads all services. */
+bool http_ids_change(const struct http_server *s, const struct registry_change *change);
 
 /* Returns the instance with this ServiceID on `node`, or NULL. A NULL node means the agent that the request addresses.
  * Services that the client may write take precedence, but the caller must still check its rights. */
@@ -50,6 +51,8 @@ struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node)
 struct instance *http_ids_node_instance(const struct http_server *s, const char *node);
 /* Returns the next older instance of the same node, or NULL. */
 struct instance *http_ids_node_next(const struct http_server *s, const struct instance *i);
+/* Returns true if the node has several instances, and they all describe it alike. */
+bool http_ids_node_is_uniform(const struct http_ids *ids, const char *node);
 /* Returns the instance whose author owns the node's name, or NULL if there are only guests from catalog/register. */
 const struct instance *http_ids_node_founder(const struct http_server *s, const char *node);
 /* Returns true if the instance neither describes its node nor keeps others from using it. */

@@ -12,6 +12,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "api/http/consul/ids.h"
 #include "base/hash.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
@@ -30,6 +31,15 @@ char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX])
     snprintf(out, CONSUL_NODE_ID_MAX, "%08" PRIx64 "-%04" PRIx64 "-4%03" PRIx64 "-%04" PRIx64 "-%012" PRIx64, a >> 32,
              (a >> 16) & 0xffff, a & 0xfff, 0x8000 | (b >> 50), b & UINT64_C(0xffffffffffff));
     return out;
+}
+
+uint64_t consul_node_hash(const char *name, uint64_t key)
+{
+    char lower[CONSUL_ID_MAX];
+    size_t len = strnlen(name, sizeof(lower));
+    for (size_t k = 0; k < len; k++)
+        lower[k] = ascii_to_lower(name[k]);
+    return hash_bytes(lower, len, key);
 }
 
 bool consul_names_node(const char *wanted, const char *node_name)
@@ -160,6 +170,30 @@ const char *consul_agent_address(const struct http_call *call)
     return call->server->node_address;
 }
 
+const char *consul_node_host(const struct http_server *s, const char *node)
+{
+    if (consul_is_server(s, node) || (s->nodes != NULL && s->nodes->find(s->nodes, node) != NULL))
+        return NULL;
+    /* An unknown name may be the ID of a node, or that of a server which has left the cluster. */
+    bool is_name = s->nodes == NULL && strlen(node) != CONSUL_NODE_ID_MAX - 1;
+    return is_name || http_ids_node_instance(s, node) != NULL ? node : NULL;
+}
+
+const char *consul_agent_host(const struct http_call *call)
+{
+    return consul_is_server(call->server, consul_agent_name(call)) ? NULL : call->client;
+}
+
+void consul_limit_to_node(const struct http_call *call, struct registry_cursor *walk)
+{
+    registry_walk_host(walk, consul_node_host(call->server, call->args[0]));
+}
+
+void consul_limit_to_agent(const struct http_call *call, struct registry_cursor *walk)
+{
+    registry_walk_host(walk, consul_agent_host(call));
+}
+
 /* ── instances ── */
 
 bool consul_is_external(const struct instance *i)
@@ -233,6 +267,27 @@ const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TE
         return spec_target(i->spec, NULL, buffer);
     cstr_copy_until(buffer, ADDRESS_TEXT_MAX, client, GUEST_SEPARATOR);
     return buffer;
+}
+
+/* The author matters only where tokens compete for a name. */
+uint64_t consul_node_description(const struct instance *i, uint64_t key)
+{
+    const struct instance_spec *spec = i->spec;
+    char address[ADDRESS_TEXT_MAX];
+    uint64_t hash = hash_text(consul_node_address(i, address), key);
+    hash = hash_text(cstr_or_empty(attribute_text(spec, ATTRIBUTE_CLIENT)), hash);
+    hash = hash_text(cstr_or_empty(attribute_text(spec, ATTRIBUTE_HOST_NAME)), hash);
+    if (consul_is_external(i) || attribute_count(spec, ATTRIBUTE_HOST_NAME) > 0) {
+        hash = hash_text(spec_has_keeper(spec) ? spec_keeper_host(spec) : "", hash);
+        hash += attribute_number(spec, ATTRIBUTE_HOST_RANK);
+        hash = hash_text(cstr_or_empty(spec_author(spec)), hash);
+    }
+    for (uint16_t k = 0; k < spec->n_meta; k++) {
+        const struct meta *m = &spec->more->meta[k];
+        if (ascii_has_prefix(m->key, META_NODE))
+            hash = hash_text(m->value, hash_text(m->key, hash));
+    }
+    return hash;
 }
 
 bool consul_is_on_server(const struct http_server *s, const struct instance *i)

@@ -24,6 +24,7 @@
 /* ── servers ── */
 
 char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX]); /* derives a stable UUID; returns `out` */
+uint64_t consul_node_hash(const char *name, uint64_t key);            /* ignores case */
 /* Returns true if `wanted` is the node's name, in any letter case, or its ID. */
 bool consul_names_node(const char *wanted, const char *node_name);
 /* Returns the listed cluster node with this name or ID, or NULL. */
@@ -38,6 +39,14 @@ const char *consul_client_id(const struct http_call *call);   /* the value for A
 const char *consul_client_host(const struct http_call *call); /* the name of the calling host */
 const char *consul_agent_name(const struct http_call *call);  /* the name of the agent that the request addresses */
 const char *consul_agent_address(const struct http_call *call);
+
+/* These return the name under which registry_walk_host finds all instances of a node, or of the agent. They return NULL
+ * for a server, whose instances need not record it. */
+const char *consul_node_host(const struct http_server *s, const char *node);
+const char *consul_agent_host(const struct http_call *call);
+/* For http_list_kind.limit: the node that the path names, and the agent. */
+void consul_limit_to_node(const struct http_call *call, struct registry_cursor *walk);
+void consul_limit_to_agent(const struct http_call *call, struct registry_cursor *walk);
 
 /* ── instances ── */
 
@@ -54,6 +63,8 @@ const char *consul_node_name(const struct http_server *s, const struct instance 
 bool consul_is_on_reserved_node(const struct http_server *s, const struct instance *i);
 /* Returns the address that the instance records for its node. It may be written to `buffer`. */
 const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TEXT_MAX]);
+/* Hashes all that decides on which node, other than a server, the instance is, and what it says about that node. */
+uint64_t consul_node_description(const struct instance *i, uint64_t key);
 /* Returns true if the instance was registered at this server, and is not external. */
 bool consul_is_on_server(const struct http_server *s, const struct instance *i);
 /* Returns true if the instance belongs to the agent that the request addresses. */

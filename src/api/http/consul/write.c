@@ -44,6 +44,20 @@ enum http_outcome consul_list(struct http_call *call, uint64_t index, const stru
     return http_list(call, kind);
 }
 
+enum http_outcome consul_list_when_changed(struct http_call *call, enum http_topic topic, uint64_t index,
+                                           const struct http_list_kind *kind)
+{
+    struct json ignored;
+    if (http_wait_if_unchanged(call, topic, NULL, index))
+        return HTTP_WAIT;
+    if (!http_cache_find(call, index)) {
+        consul_begin(call, index, &ignored);
+        http_list_begin_all(call, kind);
+        http_cache_put(call, index);
+    }
+    return http_list_respond(call);
+}
+
 uint64_t consul_index(const struct http_server *s, const struct service *service)
 {
     if (service == NULL || service->revision == 0)

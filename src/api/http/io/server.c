@@ -119,6 +119,7 @@ static void on_reply(void *arg, const struct effect *reply)
 
 void httpd_nodes_changed(struct httpd *h)
 {
+    h->server.generation++;
     http_waiters_changed(&h->waiters, "", true); /* No service has changed, but the catalog has. */
 }
 
@@ -132,6 +133,8 @@ void httpd_change(struct httpd *h, const struct registry_change *x)
 void httpd_setting_changed(struct httpd *h, const struct registry_setting *setting)
 {
     char service[SERVICE_NAME_MAX + 1];
+    if (setting->kind == SETTING_TOKEN) /* It may reserve the name of a host. */
+        h->server.generation++;
     http_waiters_changed(&h->waiters, setting_service(setting, service), false);
 }
 
@@ -247,6 +250,7 @@ int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct er
         .rng = {.state = random_u64()},
         .catalog_revision = revision,
         .removal_revision = revision,
+        .node_revision = revision,
         .alert_events = deps->alerting->tracker,
         .host_reports = deps->alerting->host_reports,
         .querylog = deps->querylog,
@@ -322,6 +326,7 @@ void httpd_configure(struct httpd *h, const struct module_settings *settings)
 void httpd_set_tokens(struct httpd *h, const struct access_tokens *tokens)
 {
     h->server.tokens = tokens;
+    h->server.generation++;
     LIST_FOR_EACH (struct exchange, exchange, &h->exchanges, link)
         exchange_reauthorize(exchange);
 }
@@ -335,6 +340,7 @@ void httpd_each_client(const struct httpd *h, access_client_fn *visit, void *arg
 void httpd_counts(const struct httpd *h, struct httpd_counts *out)
 {
     *out = h->counts;
+    out->requests = h->server.n_requests;
     out->buffered = h->admission.bytes;
     out->cached = http_cache_bytes(h->server.cache);
     out->waiting = h->waiters.n;

@@ -35,7 +35,7 @@
 static void charge_buffers(struct exchange *x)
 {
     const struct http_response *r = x->call.response;
-    size_t bytes = x->body.cap + x->call.state_bytes;
+    size_t bytes = x->body.cap;
     if (r != NULL && r->total_bytes == NULL) /* The cache has its own limit. */
         bytes += r->body.len;
     if (x->call.stream != NULL)
@@ -505,7 +505,7 @@ enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection,
 
     if (!x->is_received) {
         x->is_received = true;
-        h->counts.requests++;
+        x->request.number = ++h->server.n_requests;
         wheel_disarm(&h->deadlines, &x->peer->deadline);
         if (reject_early(x))
             x->is_done = true;

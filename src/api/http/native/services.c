@@ -128,10 +128,15 @@ static void write_if_on_host(struct http_call *call, struct json *j, struct inst
     render_host_instance(&w, &context, i);
 }
 
+static void limit_to_host(const struct http_call *call, struct registry_cursor *walk)
+{
+    registry_walk_host(walk, override_host_name(call->state));
+}
+
 /* GET /v1/host-instances/HOST: lists the readable instances on a host. */
 enum http_outcome api_host(struct http_call *call)
 {
-    static const struct http_list_kind kind = {.bracket = '[', .instance = write_if_on_host};
+    static const struct http_list_kind kind = {.bracket = '[', .instance = write_if_on_host, .limit = limit_to_host};
     struct json j;
     struct err e;
     call->free_state = free;

@@ -8,6 +8,7 @@ import zlib
 
 import consul_reads
 import consul_writes
+from consul_watch import Watch, read
 from http_client import http_request
 from waiting import wait_until
 
@@ -115,3 +116,30 @@ def writes(agent):
                               for path, body in steps]
         wait_until(lambda: has_results(agent) and is_synced(agent))
         return {name: " ".join([*statuses[name], describe(agent, ids[name])]) for name in ids}
+
+
+def summary(value):
+    racks = re.findall(r"'rack': '(\w+)'", str(value))
+    return " ".join(sorted(n for n in [*names(value), *racks] if n != "consul"))
+
+
+def outcome_of(agent, watch):
+    """Returns what a blocking query has delivered, or "same" if its list has not changed. A missed change times out."""
+    index, value = read(agent, watch.path)
+    if summary(value) == summary(watch.before):
+        return "same"
+    is_reset = index == 1  # Consul does so for a node that is gone, and lets the query wait.
+    return summary(value if is_reset else watch.result())
+
+
+def watches(agent):
+    wait_until(lambda: is_synced(agent))
+    outcomes = {}
+    for name, (path, body) in consul_writes.CATALOG_CHANGES.items():
+        waiting = [Watch(agent, watched) for watched in consul_writes.WATCHED * 2]
+        assert http_request(agent, "PUT", f"/v1/{path}", json.dumps(body))[0] == 200
+        for watch in waiting:
+            outcome = outcome_of(agent, watch)
+            assert outcomes.setdefault(f"{name}: {watch.path}", outcome) == outcome
+            watch.connection.close()
+    return outcomes

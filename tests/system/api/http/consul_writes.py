@@ -110,3 +110,26 @@ SCENARIOS = {
         "duplicate": ["a", "a"], "long": ["x" * 300], "many": [f"t{n}" for n in range(40)], "the ID": ["$ID"],
         "dotted": ["v1.2.3"], "empty": [""], "reserved": ["tcp", "all"], "rule": ["r=Host(`é`) && !A()"]}.items()},
 }
+
+
+def on_node(node, name, status="passing", rack="a"):
+    address = {"one": "10.77.0.1", "two": "10.77.0.2"}[node]
+    return "catalog/register", {"Node": node, "Address": address, "NodeMeta": {"rack": rack},
+                                "Service": {"Service": name, "ID": name, "Port": 80, "Tags": [node]},
+                                "Check": {"CheckID": name, "Name": name, "ServiceID": name, "Status": status}}
+
+
+WATCHED = ["health/state/critical", "health/state/warning", "health/state/passing", "catalog/nodes", "catalog/services",
+           "catalog/nodes?node-meta=rack:b", "catalog/node/one", "catalog/node-services/two", "health/node/one"]
+CATALOG_CHANGES = {
+    "first node": on_node("one", "web"),
+    "second service": on_node("one", "db"),
+    "same ID on another node": on_node("two", "web", "critical"),
+    "warning": on_node("one", "web", "warning"),
+    "failure": on_node("one", "web", "critical"),
+    "recovery": on_node("two", "web"),
+    "new metadata": on_node("two", "web", rack="b"),
+    "removal of a failed instance": ("catalog/deregister", {"Node": "one", "ServiceID": "web"}),
+    "removal of a node": ("catalog/deregister", {"Node": "one"}),
+    "return of a node": on_node("one", "db", "critical", "b"),
+}

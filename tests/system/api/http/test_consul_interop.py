@@ -50,7 +50,7 @@ def fetch(port, target, **headers):
         return ""
 
 
-@pytest.mark.parametrize("kind", ["reads", "writes"])
+@pytest.mark.parametrize("kind", ["reads", "writes", "watches"])
 def test_consul_and_rollcalld_agree(start, server, kind):
     start("consul", "agent", "-dev", "-node", NODE, "-log-level", "err")
     wait_until(lambda: "lan_ipv4" in fetch(8500, "/v1/health/service/consul"))

@@ -18,7 +18,7 @@ INDEXED = ["health/service/web", "health/service/none", "health/checks/web", "he
            "catalog/service/web", "catalog/nodes", "catalog/node/none", "health/node/none", "services/web"]
 
 
-@pytest.mark.parametrize("kind", ["reads", "writes"])
+@pytest.mark.parametrize("kind", ["reads", "writes", "watches"])
 def test_outcomes_are_those_recorded_from_consul(server, kind):
     outcomes = getattr(consul_compare, kind)(server(options={"server.id": NODE}))
     wrong = consul_compare.unexpected(json.loads(consul_compare.recording(kind).read_text()), outcomes)

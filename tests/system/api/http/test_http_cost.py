@@ -1,0 +1,83 @@
+"""A request about one host, or for the failed checks, costs no more in a larger registry, and watchers share a list."""
+
+import json
+
+import pytest
+
+from consul_hosts import TTL
+from consul_watch import Watch
+from http_client import count, http_request
+from instruction_count import CountedServer
+from waiting import wait_until
+
+pytestmark = [pytest.mark.extended, pytest.mark.no_sanitizer]
+FEW, MANY, WATCHERS = 10, 300, 8
+
+
+def address(host):
+    return f"10.0.{host // 250}.{host % 250 + 1}"
+
+
+def call(s, host, method, path, body=None):
+    headers = {"X-Forwarded-For": address(host)}
+    assert http_request(s, method, f"/v1/{path}", body and json.dumps(body), headers=headers)[0] == 200
+
+
+def register(s, host, name="web"):
+    call(s, host, "PUT", "agent/service/register", {"Name": name, "Port": 80, "Check": TTL})
+
+
+def cost_of_change(counted, path, n_watchers, change, wakes=True):
+    s = counted.server
+    watches = [Watch(s, path) for _ in range(n_watchers)]
+    wait_until(lambda: count(s, "http_waiting") == n_watchers)
+
+    def action():
+        change()
+        for watch in watches if wakes else []:
+            assert watch.result() != watch.before
+        call(s, 0, "GET", "agent/self")  # The woken queries have had their turns.
+
+    cost = counted.instructions(action)
+    for watch in watches:
+        watch.connection.close()
+    wait_until(lambda: count(s, "http_waiting") == 0)
+    return cost
+
+
+def costs(counted):
+    s, host = counted.server, address(3)
+
+    def repeated(method, *paths):
+        return counted.instructions(lambda: [call(s, 3, method, path) for path in paths * 3])
+
+    found = {path: repeated("GET", path) for path in (
+        "agent/services", "agent/checks", "agent/health/service/name/web", "agent/service/web", f"catalog/node/{host}",
+        f"health/node/{host}", "health/node/none", f"host-instances/{host}", "health/state/critical")}
+    found["heartbeat"] = repeated("PUT", "agent/check/pass/service:web")
+    found["drain"] = repeated("PUT", f"hosts/{host}?drain=yes", f"hosts/{host}?drain=no")
+    found["watchers of failures"] = cost_of_change(counted, "health/state/critical", WATCHERS,
+                                                   lambda: call(s, 3, "PUT", "agent/check/fail/service:web"))
+    call(s, 3, "PUT", "agent/check/pass/service:web")
+    found["watchers of nodes"] = cost_of_change(counted, "catalog/nodes", WATCHERS, lambda: register(s, 3, "db"), False)
+    call(s, 3, "PUT", "agent/service/deregister/db")
+    return found
+
+
+@pytest.mark.seconds(180)
+def test_cost_follows_the_result(server, tmp_path):
+    counted = CountedServer(server, tmp_path)
+    s = counted.server
+    for host in range(FEW):
+        register(s, host)
+    small = costs(counted)
+    for host in range(FEW, MANY):
+        register(s, host)
+    ratios = {name: cost / small[name] for name, cost in costs(counted).items()}
+
+    for k, path in enumerate(["catalog/nodes", "health/state/any"]):
+        one, several = (cost_of_change(counted, path, n, lambda host=MANY + 2 * k + (n > 1): register(s, host))
+                        for n in (1, WATCHERS))
+        ratios[f"more watchers of {path}"] = several / one
+    print("\n".join(f"{ratio:5.1f} {name}" for name, ratio in ratios.items()))
+    assert [name for name, ratio in ratios.items() if ratio > 2] == []
