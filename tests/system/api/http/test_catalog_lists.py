@@ -73,8 +73,10 @@ def test_watchers_share_a_list_only_with_the_same_rights(s, n_instances):
             body = {"Name": service, "ID": f"{service}{k}", "Port": k + 1, "Check": TTL,
                     "Tags": [f"{k}-{n}-{'t' * 40}" for n in range(3)]}
             assert mixed_catalog.apply(s, ALL, f"10.77.{len(service)}.{k + 1}", ("agent/service/register", body))
-        assert mixed_catalog.apply(s, ALL, f"10.77.{len(service)}.1",
-                                   (f"agent/check/fail/service:{service}0?note=secret", None))
+        check = {"CheckID": service, "ServiceID": service, "Status": "critical", "Output": "HTTP 500: secret"}
+        body = {"Node": "10.77.2.1", "Address": "10.77.2.1", "Service": {"Service": service}, "Check": check}
+        assert mixed_catalog.apply(s, ALL, None, ("catalog/register", body))
+    assert [str(read(s, "health/state/critical", token)).count("secret") for token in SECRETS] == [3, 3, 1, 1, 0, 0]
     paths = ["health/state/critical", "health/state/any", "health/node/10.77.2.1", "catalog/nodes", "catalog/services"]
     watches = [Watch(s, path, token) for path in paths for token in SECRETS * 2]
     wait_until(lambda: s.redis(password=ROOT).info("http")["http_waiting"] == len(watches))

@@ -11,7 +11,7 @@ from instruction_count import CountedServer
 from waiting import wait_until
 
 pytestmark = [pytest.mark.extended, pytest.mark.no_sanitizer]
-FEW, MANY, WATCHERS = 10, 300, 8
+FEW, MANY, PLAIN, WATCHERS = 10, 300, 2000, 8
 
 
 def address(host):
@@ -73,11 +73,14 @@ def test_cost_follows_the_result(server, tmp_path):
     small = costs(counted)
     for host in range(FEW, MANY):
         register(s, host)
+    others = s.redis().pipeline(transaction=False)  # They are cheap to add, and show a walk that does little for each.
+    for k in range(PLAIN):
+        others.execute_command("REGISTER", f"other-{k // 4}", "10.1.0.1", k + 1)
+    others.execute()
     ratios = {name: cost / small[name] for name, cost in costs(counted).items()}
+    assert [name for name, ratio in ratios.items() if ratio > 1.5] == [], ratios
 
     for k, path in enumerate(["catalog/nodes", "health/state/any"]):
         one, several = (cost_of_change(counted, path, n, lambda host=MANY + 2 * k + (n > 1): register(s, host))
                         for n in (1, WATCHERS))
-        ratios[f"more watchers of {path}"] = several / one
-    print("\n".join(f"{ratio:5.1f} {name}" for name, ratio in ratios.items()))
-    assert [name for name, ratio in ratios.items() if ratio > 2] == []
+        assert several < 3 * one, path
