@@ -88,7 +88,8 @@ def test_long_responses_are_complete_and_take_many_iterations(server):
         assert (status, headers.get("transfer-encoding")) == (200, "chunked") and iterations(s) - before > 30
         return text
 
-    assert service_ids(fetch(f"{WEB}?filter=Service.Port==1")) == []
+    laborious = "+or+".join(f"Checks.Name=={n}" for n in range(50))  # It has no output to end a slice.
+    assert service_ids(fetch(f"{WEB}?filter={laborious}")) == []
     assert service_ids(fetch(f"{WEB}?near=far")) == ["last", *ids]
     assert service_ids(fetch(WEB)) == service_ids(fetch(WEB)) == [*ids, "last"]
     assert len(json.loads(fetch("/v1/services/web"))["instances"]) == 5001

@@ -16,15 +16,22 @@
 #include "base/text/cstr.h"
 
 #define DEPTH_MAX   32
-#define PARTS_MAX   6    /* names in a selector */
-#define TEXT_MAX    1024 /* filter length limit; parsing it for each element blocks the control thread */
-#define REGEXES_MAX 4    /* bounds the time for matching one element */
+#define PARTS_MAX   6              /* names in a selector */
+#define TEXT_MAX    1024           /* filter length limit; parsing it for each element blocks the control thread */
+#define TESTS_MAX   (TEXT_MAX / 4) /* No test is shorter than that. */
+#define REGEXES_MAX 4              /* bounds the time for matching one element */
+
+struct parsed_member {
+    const char *text;
+    json_t *value; /* NULL if jansson has run out of memory */
+};
 
 struct filter_parser {
     const char *at;
     const struct http_selector *selectors;
-    const char *element;                 /* its JSON text, or NULL */
-    bool has_failed;                     /* jansson has run out of memory */
+    const char *element;          /* its JSON text, or NULL */
+    struct parsed_member *parsed; /* the members that tests have needed; room for TESTS_MAX */
+    size_t n_parsed;
     const char *const *tags, *found_tag; /* see http_filter_find_tag; no test is evaluated if there are tags */
     size_t n_tags;
     unsigned depth, n_regexes;
@@ -399,6 +406,17 @@ static const char *find_member(const char *object, const char *name)
     return NULL;
 }
 
+/* Parses each member once, so that many tests cannot cost more than the whole element. */
+static const json_t *parse_member(struct filter_parser *p, const char *text)
+{
+    for (size_t k = 0; k < p->n_parsed; k++)
+        if (p->parsed[k].text == text)
+            return p->parsed[k].value;
+    json_t *value = json_loads(text, JSON_DECODE_ANY | JSON_DISABLE_EOF_CHECK, NULL);
+    p->parsed[p->n_parsed++] = (struct parsed_member){text, value};
+    return value;
+}
+
 /* Parses only the member that the test is about, because the whole element would take several times as long. */
 static bool test_element(struct filter_parser *p, const struct test *t)
 {
@@ -406,11 +424,7 @@ static bool test_element(struct filter_parser *p, const struct test *t)
     const char *text = find_member(p->element, t->names[0]);
     while (t->types[k] == SELECT_OBJECT)
         text = find_member(text, t->names[++k]);
-    json_t *value = text != NULL ? json_loads(text, JSON_DECODE_ANY | JSON_DISABLE_EOF_CHECK, NULL) : NULL;
-    p->has_failed |= text != NULL && value == NULL;
-    bool result = test_member(t, value, k);
-    json_decref(value);
-    return result;
+    return test_member(t, text != NULL ? parse_member(p, text) : NULL, k);
 }
 
 /* ── expressions ── */
@@ -546,9 +560,14 @@ bool http_filter_apply(const char *text, const struct http_selector *selectors, 
 {
     if (cstr_is_empty(text) || j->out->failed)
         return true;
-    struct filter_parser p = {.at = text, .selectors = selectors, .element = value_of(buf_cstr(j->out) + mark->len)};
+    struct parsed_member parsed[TESTS_MAX];
+    const char *element = value_of(buf_cstr(j->out) + mark->len);
+    struct filter_parser p = {.at = text, .selectors = selectors, .element = element, .parsed = parsed};
     bool matches = eval_or(&p);
-    j->out->failed |= p.has_failed; /* An incomplete list would look valid. */
+    for (size_t k = 0; k < p.n_parsed; k++) {
+        j->out->failed |= parsed[k].value == NULL; /* An incomplete list would look valid. */
+        json_decref(parsed[k].value);
+    }
     if (!matches)
         http_filter_rewind(j, mark);
     return matches;
