@@ -19,7 +19,7 @@ struct name_set {
     uint64_t slots[];  /* 0 if free */
 };
 
-/* Returns false if the set has the hash already. */
+/* Returns false if the set has the hash already. The lowest bit is ignored. */
 static bool insert_hash(struct name_set *set, uint64_t hash)
 {
     hash |= 1;
