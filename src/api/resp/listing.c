@@ -232,34 +232,57 @@ static void add_match(struct listing *l, const struct instance *i)
     l->remaining++;
 }
 
-/* Adds the matches among the instances of the cursor's service. */
-static void add_matches(struct listing *l, const char *name, const struct address *address)
+struct search {
+    const char *service, *name;
+    const struct address *address;
+    enum { SEARCH_ALL, SEARCH_DIRECT, SEARCH_INDIRECT } part; /* by spec_has_indirect_addresses */
+};
+
+static bool is_match(const struct listing *l, const struct search *q, const struct instance *i)
 {
-    for (const struct instance *i; (i = registry_walk_instance(&l->cursor)) != NULL;) {
-        const struct instance_spec *d = i->spec;
-        const struct address_set *resolved = d->has_host ? registry_addresses(l->context.registry, i) : NULL;
-        bool is_match = (address != NULL && match_address(d, resolved, address)) ||
-                        match_id(name, d->id, attribute_text(d, ATTRIBUTE_STATED_ID),
-                                 attribute_text(d, ATTRIBUTE_SOURCE)) != MATCH_NONE;
-        if (is_match && may_read(l, i->service->name))
-            add_match(l, i);
-    }
+    const struct instance_spec *d = i->spec;
+    if (q->part != SEARCH_ALL && spec_has_indirect_addresses(d) != (q->part == SEARCH_INDIRECT))
+        return false;
+    const struct address_set *resolved = d->has_host ? registry_addresses(l->context.registry, i) : NULL;
+    if (q->address != NULL && match_address(d, resolved, q->address))
+        return true;
+    return match_id(q->name, d->id, attribute_text(d, ATTRIBUTE_STATED_ID), attribute_text(d, ATTRIBUTE_SOURCE)) !=
+           MATCH_NONE;
+}
+
+/* Adds the matches among the instances that the index has under `host`, or among all if that is NULL. */
+static void add_matches(struct listing *l, const struct search *q, const char *host)
+{
+    struct registry *r = l->context.registry;
+    struct registry_cursor walk;
+    registry_walk(r, q->service != NULL ? registry_service(r, q->service) : NULL, &walk);
+    registry_walk_host(&walk, host);
+    do {
+        for (const struct instance *i; (i = registry_walk_instance(&walk)) != NULL;)
+            if (is_match(l, q, i) && may_read(l, i->service->name))
+                add_match(l, i);
+    } while (q->service == NULL && registry_walk_service(&walk) != NULL);
+    registry_walk_end(&walk);
 }
 
 /* The matches are noted at once. In a later search, a new one could take the place of one that has been counted. */
 struct listing *listing_of_matches(const struct render_context *context, const char *service, const char *name,
                                    const struct address *address)
 {
-    struct service *s = service != NULL ? registry_service(context->registry, service) : NULL;
-    const struct instance *by_id = s != NULL && address == NULL ? registry_instance(s, name) : NULL;
-    struct listing *l = listing_new(context, step_matches, s);
+    const struct instance *by_id =
+        service != NULL && address == NULL ? registry_find(context->registry, service, name) : NULL;
+    struct listing *l = listing_new(context, step_matches, NULL);
+    char text[IP_ADDRESS_TEXT_MAX];
 
-    if (by_id != NULL)
+    if (by_id != NULL) {
         add_match(l, by_id);
-    else
-        add_matches(l, name, address);
-    while (service == NULL && registry_walk_service(&l->cursor) != NULL)
-        add_matches(l, name, address);
+    } else if (name[0] == '\0' && address != NULL && address->host == NULL) {
+        const struct ip_endpoint at = ip_endpoint_of(!address->has_v4, address->has_v4 ? address->v4 : address->v6, 0);
+        add_matches(l, &(struct search){service, name, address, SEARCH_DIRECT}, ip_endpoint_address(&at, text));
+        add_matches(l, &(struct search){service, name, address, SEARCH_INDIRECT}, HOST_INDIRECT);
+    } else {
+        add_matches(l, &(struct search){service, name, address, SEARCH_ALL}, NULL);
+    }
     return l;
 }
 

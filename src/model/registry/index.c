@@ -8,6 +8,7 @@
 #include "base/text/cstr.h"
 #include "model/registry/names.h"
 #include "model/registry/override/apply.h"
+#include "model/spec/match.h"
 
 #define NAME_PREFIX_MAX 63 /* Only so much of a name is hashed. */
 
@@ -97,6 +98,8 @@ static void set_entry(struct registry *r, struct instance *i, bool is_member)
     const struct address_set *resolved = override_resolved_host(i);
     for (unsigned k = 0; resolved != NULL && address_set_text(resolved, k, text) != NULL; k++)
         set_name(r, text, i, is_member);
+    if (spec_has_indirect_addresses(spec)) /* An alias can have a thousand addresses, which change often. */
+        set_name(r, HOST_INDIRECT, i, is_member);
 
     if (strlen(spec_agent_suffix(spec)) == AGENT_SUFFIX_LEN)
         set_name(r, spec_agent_suffix(spec), i, is_member);

@@ -303,6 +303,7 @@ void registry_walk_skip(struct registry_cursor *c); /* Skips the remaining insta
  * an external or local node, or as an agent's suffix of AGENT_SUFFIX_LEN bytes, and a few others. A NULL name sets no
  * limit. */
 void registry_walk_host(struct registry_cursor *c, const char *name);
+#define HOST_INDIRECT "*" /* The name of the instances with spec_has_indirect_addresses. */
 /* Likewise limits it to those that are drained, or not both passing and up. */
 void registry_walk_unwell(struct registry_cursor *c);
 /* Returns the instances of registry_walk_host as an array of *n, which is valid until the next step. */

@@ -16,4 +16,10 @@ bool match_address_text(const char *text, const struct address *wanted);
 /* The same for any address of an instance, including those for other regions, and `resolved`, which may be NULL. */
 bool match_address(const struct instance_spec *d, const struct address_set *resolved, const struct address *wanted);
 
+/* Returns true if match_address may find the instance by an IP address other than its registered ones. */
+static inline bool spec_has_indirect_addresses(const struct instance_spec *d)
+{
+    return d->has_host || spec_extra(d)->n_addresses > 0;
+}
+
 #endif

@@ -1,52 +1,17 @@
 """The cost of tokens, alerts, service files and zone files grows no faster than their number, and a reload leaves the
 work on large files to another thread. The tests count instructions with callgrind, so no result depends on time."""
 
-import glob
 import hashlib
 import json
 import os
-import re
 import subprocess
 
 import pytest
 
+from instruction_count import Counter
 from resp_client import RespClient
-from tools import Tool
 
 pytestmark = [pytest.mark.extended, pytest.mark.no_sanitizer]
-
-
-class Counter:
-    """Runs programs under callgrind. In a server, each ECHO ends one count of the control thread."""
-
-    def __init__(self, directory):
-        self.out = f"{directory}/count"
-        self.prefix = [Tool("valgrind").program, "-q", "--tool=callgrind", "--vgdb=no", "--separate-threads=yes",
-                       "--dump-before=command_echo", f"--callgrind-out-file={self.out}"]
-
-    def take(self):
-        """Returns the main thread's instructions in the only dump."""
-        [path] = glob.glob(self.out + "*-01")
-        with open(path, encoding="utf-8", errors="replace") as f:
-            total = int(re.search(r"^(?:summary|totals): (\d+)", f.read(), re.M)[1])
-        os.remove(path)
-        return total
-
-    def of_program(self, *command):
-        subprocess.run([*self.prefix, *command], check=True, capture_output=True)
-        return self.take()
-
-    def start(self, server, options=None, **kw):
-        s = server(through=self.prefix, options={"server.sandbox": "no", "server.workers": 1, **(options or {})}, **kw)
-        self.client = RespClient(s.unix_path)
-        return s
-
-    def of_server(self, action):
-        assert self.client.call("ECHO", "x") == "x"
-        self.take()
-        action()
-        assert self.client.call("ECHO", "x") == "x"
-        return self.take()
 
 
 @pytest.fixture

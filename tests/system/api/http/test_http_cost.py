@@ -7,7 +7,7 @@ import pytest
 from consul_hosts import TTL
 from consul_watch import Watch
 from http_client import count, http_request
-from instruction_count import CountedServer
+from instruction_count import Counter
 from waiting import wait_until
 
 pytestmark = [pytest.mark.extended, pytest.mark.no_sanitizer]
@@ -38,7 +38,7 @@ def cost_of_change(counted, path, n_watchers, change, wakes=True):
             assert watch.result() != watch.before
         call(s, 0, "GET", "agent/self")  # The woken queries have had their turns.
 
-    cost = counted.instructions(action)
+    cost = counted.of_server(action)
     for watch in watches:
         watch.connection.close()
     wait_until(lambda: count(s, "http_waiting") == 0)
@@ -49,11 +49,12 @@ def costs(counted):
     s, host = counted.server, address(3)
 
     def repeated(method, *paths):
-        return counted.instructions(lambda: [call(s, 3, method, path) for path in paths * 3])
+        return counted.of_server(lambda: [call(s, 3, method, path) for path in paths * 3])
 
     found = {path: repeated("GET", path) for path in (
         "agent/services", "agent/checks", "agent/health/service/name/web", "agent/service/web", f"catalog/node/{host}",
         f"health/node/{host}", "health/node/none", f"host-instances/{host}", "health/state/critical")}
+    found["FIND"] = counted.of_server(lambda: [counted.client.call("FIND", "", host) for _ in range(3)])
     found["heartbeat"] = repeated("PUT", "agent/check/pass/service:web")
     found["drain"] = repeated("PUT", f"hosts/{host}?drain=yes", f"hosts/{host}?drain=no")
     found["watchers of failures"] = cost_of_change(counted, "health/state/critical", WATCHERS,
@@ -66,8 +67,8 @@ def costs(counted):
 
 @pytest.mark.seconds(180)
 def test_cost_follows_the_result(server, tmp_path):
-    counted = CountedServer(server, tmp_path)
-    s = counted.server
+    counted = Counter(tmp_path)
+    s = counted.start(server)
     for host in range(FEW):
         register(s, host)
     small = costs(counted)
