@@ -20,16 +20,10 @@ tests_bench_sqlite_rate_SOURCES = tests/bench/sqlite_rate.c
 tests_bench_sqlite_rate_LDADD = $(SQLITE_LIBS)
 tests_bench_target_SOURCES = tests/bench/target.c
 tests_bench_target_LDADD =
-EXTRA_PROGRAMS += tests/bench/hotbench tests/bench/notify tests/bench/publisher tests/bench/registry
+EXTRA_PROGRAMS += tests/bench/hotbench
 tests_bench_hotbench_SOURCES = tests/bench/hotbench.c $(dns_fixture)
 tests_bench_hotbench_LDADD = $(PURE_LIBS)
-tests_bench_notify_SOURCES = tests/bench/notify.c $(dns_fixture)
-tests_bench_notify_LDADD = $(PURE_LIBS)
-tests_bench_publisher_SOURCES = tests/bench/publisher.c
-tests_bench_publisher_LDADD = $(PURE_LIBS)
-tests_bench_registry_SOURCES = tests/bench/registry.c
-tests_bench_registry_LDADD = $(PURE_LIBS)
-CLEANFILES += tests/bench/hotbench tests/bench/notify tests/bench/publisher tests/bench/registry
+CLEANFILES += tests/bench/hotbench
 dist_check_SCRIPTS += tests/bench/smoke
 if FULL_BUILD
 bench_tests = tests/bench/smoke
@@ -47,7 +41,7 @@ EXTRA_DIST += \
 
 bench_run = $(srcdir)/tests/bench/run --build $(abs_builddir) --results $(srcdir)/tests/bench/RESULTS.md
 
-.PHONY: bench bench-checks bench-scale bench-store bench-cluster bench-http bench-notify bench-publisher bench-registry
+.PHONY: bench bench-checks bench-scale bench-store bench-cluster
 bench: rollcalld rollcall $(bench_tools)
 	$(bench_run) paths answers forward renewals
 
@@ -62,10 +56,6 @@ bench-store: rollcalld $(bench_tools)
 
 bench-cluster: rollcalld $(bench_tools)
 	$(bench_run) cluster nodes exchange
-
-bench-http: rollcalld $(bench_tools)
-	$(srcdir)/tests/lib/peers "$(PEERS)" consul
-	ROLLCALL_TEST_PEERS="$(PEERS)" $(bench_run) web
 
 # Compares this tree with an earlier release, which is built in BASELINE with the same CFLAGS unless it is already there.
 BASELINE = $(abs_builddir)/baseline
@@ -118,25 +108,22 @@ bench-paths: rollcalld $(bench_tools)
 	$(bench_run) paths
 
 if FULL_BUILD
-check_PROGRAMS += tests/bench/iterations.so
+check_PROGRAMS += tests/bench/iterations.so tests/bench/usage
 endif
+tests_bench_usage_SOURCES = tests/bench/usage.c
+tests_bench_usage_LDADD =
 tests_bench_iterations_so_SOURCES = tests/bench/iterations.c
 tests_bench_iterations_so_CFLAGS = -std=gnu11 $(RC_WARN) -fPIC
 tests_bench_iterations_so_LDFLAGS = -shared
 tests_bench_iterations_so_LDADD =
 
-.PHONY: bench-control
-bench-control: rollcalld rollcall tests/bench/iterations.so
-	$(bench_run) control
-
-bench-notify: tests/bench/notify
-	tests/bench/notify
-
-bench-publisher: tests/bench/publisher
-	tests/bench/publisher
-
-bench-registry: tests/bench/registry
-	tests/bench/registry
+# Requires root. The report is build output, so RESULTS.md stays as it is. OPERATIONS_FLAGS takes options of
+# tests/bench/run.
+CLEANFILES += operations.md
+.PHONY: bench-operations
+bench-operations: rollcalld rollcall tests/bench/iterations.so tests/bench/usage
+	$(srcdir)/tests/lib/peers "$(PEERS)" consul
+	ROLLCALL_TEST_PEERS="$(PEERS)" $(bench_run) operations --results operations.md $(OPERATIONS_FLAGS)
 
 .PHONY: check-instructions
 check-instructions: tests/bench/hotbench

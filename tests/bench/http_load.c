@@ -1,9 +1,7 @@
 /* HTTP load generator: http_load HOST PORT CONNECTIONS SECONDS METHOD TARGET [BODY]
  *
- * Each connection has one request in flight. "@" in TARGET and BODY is replaced by the request number. If SECONDS is 0,
- * each connection sends a single request; the program prints "waiting" once all are sent and exits when all have a
- * response. For an event stream, the first change event counts as the response. The last output line is JSON with
- * requests, seconds and errors (responses with a status other than 200). */
+ * Each connection has one request in flight. "@" in TARGET and BODY is replaced by the request number. The output is JSON
+ * with requests, seconds and errors (responses with a status other than 200). */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -13,7 +11,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
-#include <sys/resource.h>
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
@@ -27,7 +24,7 @@
 struct connection {
     int fd;
     size_t head_len, body_left;
-    bool in_body, is_stream, is_chunked;
+    bool in_body, is_chunked;
     char tail[sizeof(LAST_CHUNK) - 1]; /* the last bytes of a chunked body so far */
     char head[HEAD_MAX + 1];
 };
@@ -37,7 +34,7 @@ struct load {
     const char *method, *target, *body;
     int epoll;
     unsigned long sent, done, errors;
-    bool is_once, is_stopping;
+    bool is_stopping;
 };
 
 static void die(const char *context)
@@ -82,8 +79,7 @@ static void send_next(struct load *l, struct connection *c)
 static void parse_header(struct load *l, struct connection *c)
 {
     const char *length = strcasestr(c->head, "\r\nContent-Length:");
-    c->is_stream = length == NULL && l->is_once;
-    c->is_chunked = length == NULL && !l->is_once;
+    c->is_chunked = length == NULL;
     c->body_left = length == NULL ? 0 : strtoul(length + 17, NULL, 10);
     memset(c->tail, 0, sizeof(c->tail));
     l->errors += strncmp(c->head, "HTTP/1.1 200", 12) != 0;
@@ -115,10 +111,6 @@ static bool consume(struct load *l, struct connection *c, const char *data, size
     }
     if (!c->in_body)
         return false;
-    if (c->is_stream) { /* The server writes each event in one piece, so no reassembly is needed. */
-        c->in_body = memmem(data, len, "event: change\n", 14) == NULL;
-        return !c->in_body;
-    }
     if (c->is_chunked) {
         c->in_body = !ends_chunks(c, data, len);
         return !c->in_body;
@@ -137,7 +129,7 @@ static void on_readable(struct load *l, struct connection *c)
     if (!consume(l, c, data, (size_t)n))
         return;
     l->done++;
-    if (!l->is_once && !l->is_stopping)
+    if (!l->is_stopping)
         send_next(l, c);
 }
 
@@ -154,35 +146,27 @@ static void open_one(struct load *l, struct connection *c)
 
 int main(int argc, char **argv)
 {
-    struct rlimit files;
     if (argc < 7) {
         fprintf(stderr, "usage: http_load HOST PORT CONNECTIONS SECONDS METHOD TARGET [BODY]\n");
         return 2;
     }
     size_t n = strtoul(argv[3], NULL, 10);
     double seconds = strtod(argv[4], NULL);
-    struct load l = {.method = argv[5], .target = argv[6], .body = argc > 7 ? argv[7] : "", .is_once = seconds == 0};
+    struct load l = {.method = argv[5], .target = argv[6], .body = argc > 7 ? argv[7] : ""};
     l.to = (struct sockaddr_in){.sin_family = AF_INET, .sin_port = htons((uint16_t)atoi(argv[2]))};
-    if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
-        files.rlim_cur = files.rlim_max;
-        (void)setrlimit(RLIMIT_NOFILE, &files);
-    }
     struct connection *connections = calloc(n, sizeof(*connections));
     l.epoll = epoll_create1(0);
     if (inet_pton(AF_INET, argv[1], &l.to.sin_addr) != 1 || connections == NULL || l.epoll < 0)
         die("start");
     for (size_t i = 0; i < n; i++)
         open_one(&l, &connections[i]);
-    if (l.is_once)
-        puts("waiting");
-    fflush(stdout);
     double begin = now_s();
-    while (l.is_once ? l.done < n : l.done < l.sent) {
+    while (l.done < l.sent) {
         struct epoll_event ready[EVENTS];
         int got = epoll_wait(l.epoll, ready, EVENTS, -1);
         for (int i = 0; i < got; i++)
             on_readable(&l, ready[i].data.ptr);
-        l.is_stopping |= !l.is_once && now_s() - begin >= seconds;
+        l.is_stopping |= now_s() - begin >= seconds;
     }
     printf("{\"requests\": %lu, \"seconds\": %.6f, \"errors\": %lu}\n", l.done, now_s() - begin, l.errors);
     free(connections);

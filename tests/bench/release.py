@@ -9,6 +9,7 @@ import os
 import random
 import tempfile
 import time
+import urllib.request
 from collections import defaultdict
 from statistics import median
 
@@ -19,7 +20,6 @@ import names
 import report
 import servers
 import tools
-import web
 from etcd_server import Etcd
 
 TITLE = "Comparison with the previous release"
@@ -32,6 +32,11 @@ PROBE_SLICES = 8     # A measurement of probes lasts this many times as long as 
 LEASE = ("TTL", "24h")
 PROBES = {"HTTP probe": ("http://", CHECKED_SHARE), "TCP probe": ("tcp://", CHECKED_SHARE),
           "HTTP probe with a body of 150 kB": ("http:///large", CHECKED_SHARE / 10)}
+HTTP_CONNECTIONS = 16
+REGISTER = "/v1/agent/service/register"
+HTTP_REQUESTS = {"reads": ("GET", "/v1/health/service/user_service?passing"), "registrations": (
+    "PUT", REGISTER,
+    json.dumps({"Name": "load@", "ID": "load-@", "Address": "10.0.0.1", "Port": 80, "Check": {"TTL": "1h"}}))}
 
 
 class Bench:
@@ -85,10 +90,20 @@ class Bench:
 
     def http(self, stack, release):
         server = self.start(stack, release, {"http.listen": "127.0.0.1:0"})
-        web.fill(server)
-        for what, request in web.requests(0).items():
-            self.measure(f"HTTP {what}", release, server,
-                         lambda: web.saturate(self.args.build, server, self.args.seconds, request)["requests"])
+        for n in range(names.PER_SERVICE):
+            body = {"Name": "user_service", "ID": f"user_service-{n}", "Address": f"10.0.0.{n}", "Port": 80,
+                    "Tags": ["v1"], "Meta": {"version": "1.0"}, "Check": {"TTL": "1h", "Status": "passing"}}
+            urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{server.http}{REGISTER}",
+                                                          json.dumps(body).encode(), method="PUT"), timeout=30).close()
+        for what, request in HTTP_REQUESTS.items():
+            self.measure(f"HTTP {what}", release, server, lambda: self.http_load(server, request))
+
+    def http_load(self, server, request):
+        seen = machine.run_json([f"{self.args.build}/tests/bench/http_load", "127.0.0.1", str(server.http),
+                                 str(HTTP_CONNECTIONS), str(self.args.seconds), *request], machine.LOAD_CORE)
+        if seen["errors"]:
+            raise machine.Failure(f"http_load: {seen}")
+        return seen["requests"]
 
     def forwarding(self, stack, release):
         path = os.path.join(self.directory, "names")

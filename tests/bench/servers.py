@@ -72,9 +72,8 @@ class Server:
 class Rollcalld(Server):
     """The server under test; `registry` is the port of its protocol."""
     name = "rollcalld"
-    environment = ENVIRONMENT
 
-    def __init__(self, build, options=None, config=None):
+    def __init__(self, build, options=None, config=None, environment=ENVIRONMENT):
         read_end, write_end = os.pipe()
         wanted = {"server.log_level": "error", "server.workers": 1, "http.listen": "",
                   "registry.max_services": 1000000, "registry.max_instances": 1000000, **(options or {})}
@@ -83,7 +82,7 @@ class Rollcalld(Server):
         for key, value in wanted.items():
             command += ["-o", f"{key}={value}"]
         self.process = machine.start([*command, "--ready-fd", str(write_end)], machine.SERVER_CORE,
-                                     pass_fds=[write_end], env={**os.environ, **self.environment})
+                                     pass_fds=[write_end], env={**os.environ, **environment})
         os.close(write_end)
         with os.fdopen(read_end) as f:
             line = f.readline()
@@ -171,7 +170,7 @@ class Consul(Server):
     note = ("Consul is a single in-memory server (`-dev`) without Connect. It allows stale reads and uses its agent "
             "cache for DNS (`use_cache`).")
 
-    def __init__(self, directory, services):
+    def __init__(self, directory, services, options=None, *flags):
         self.port, self.http = free_port(), free_port()
         path = os.path.join(directory, "consul.json")
         config = {
@@ -185,9 +184,11 @@ class Consul(Server):
                           "address": names.address(i), "port": names.PORT}
                          for i in range(services * names.PER_SERVICE)],
         }
+        for key, value in (options or {}).items():
+            config[key] = config[key] | value if key in config else value
         with open(path, "w", encoding="ascii") as f:
             json.dump(config, f)
-        self.launch("agent", "-dev", "-config-file", path)
+        self.launch("agent", "-dev", "-config-file", path, *flags)
 
 
 class CoreDNS(Server):

@@ -1,0 +1,180 @@
+"""Scenes, which start a subject and prepare it for a group of operations, and the steps that belong to only one."""
+
+import hashlib
+import http.server
+import json
+import threading
+
+import servers
+from certificates import write_secret
+
+from .steps import client, until, verify
+from .subjects import ADMIN, PER_HOST, Consul, address
+
+
+def registry(s):
+    s.start()
+    s.fill()
+
+
+def empty(s):
+    for path in s.files.iterdir():
+        path.unlink()
+    s.start()
+
+
+def saved(name, line):
+    """Returns a step that lets the client write the file `name` from the full registry, and then empties the server."""
+    def run(s):
+        if not (s.dir / name).exists():
+            client(line)(s)
+        s.start()
+    return run
+
+
+def short_leases(s):
+    s.start()
+    for numbers, ttl in servers.leases_that_end_together(s.n):
+        s.register(numbers, ttl)
+
+
+def one_id(s):
+    """Every host uses the ServiceID app. Each of Consul's hosts would have an agent of its own."""
+    s.start()
+    for host in range(1 if isinstance(s, Consul) else s.hosts):
+        s.request("PUT", "/v1/agent/service/register",
+                  json.dumps(s.definition(host * PER_HOST) | {"Name": "web", "ID": "app"}), host=host)
+
+
+def services_down(s):
+    """A quarter as many services as there would be instances have lost their only instance."""
+    s.start()
+    s.down = s.n // 4
+    s.pipeline(f"REGISTER s{k} {address(k // PER_HOST)} 80 ID i TTL 1h" for k in range(s.down))
+    s.pipeline(f"DEREGISTER s{k} i CRASHED" for k in range(s.down))
+
+
+def zone(s):
+    """A zone file has 1.5 records for each instance."""
+    s.options["dns.zone_file"] = s.dir / "zone"
+    write_zone(s)
+    s.start()
+
+
+def write_zone(s):
+    (s.dir / "zone").write_text("".join(f"r{k} 60 IN A {address(k % 65536)}\n" for k in range(s.n * 3 // 2)) +
+                                f'serial 60 IN TXT "{s.serial}"\n')
+
+
+# ── tokens: one for each host ──
+
+def digest(secret):
+    return hashlib.sha256(secret.encode()).hexdigest()
+
+
+def closed(s):
+    s.token = ADMIN
+    if isinstance(s, Consul):
+        s.options["acl"] = {"enabled": True, "default_policy": "deny", "tokens": {"master": ADMIN, "agent": ADMIN}}
+    else:
+        s.options["access.tokens"] = write_secret(s.dir / "tokens", f"admin {ADMIN} admin\n")
+        s.environment["ROLLCALL_TOKEN_FILE"] = str(write_secret(s.dir / "token", ADMIN))
+    s.start()
+    s.environment["CONSUL_HTTP_TOKEN"] = ADMIN
+
+
+def tokens(s):
+    closed(s)
+    if isinstance(s, Consul):
+        for host in range(s.hosts):
+            s.request("PUT", "/v1/acl/token", json.dumps({"Description": f"host-{host}",
+                                                          "ServiceIdentities": [{"ServiceName": "web"}]}))
+    else:
+        s.pipeline(f"TOKEN CREATE host-{host} {digest(f'secret-{host}')} write=web" for host in range(s.hosts))
+
+
+def write_token_file(s):
+    write_secret(s.dir / "tokens", f"admin {ADMIN} admin\n" + "".join(
+        f"file-{host} file-secret-{s.serial}-{host:08} write=web\n" for host in range(s.hosts)))
+
+
+# ── service files: one for each service ──
+
+def write_file(s, name, contents):
+    (s.dir / "new").write_text(json.dumps(contents))
+    (s.dir / "new").rename(s.files / f"{name}.json")
+
+
+def file_entry(s, k):
+    return {"name": s.service(k), "id": f"i{k}", "address": address(k // PER_HOST), "port": 1000 + k % PER_HOST}
+
+
+def write_files(s):
+    entries = {}
+    for k in range(s.n):
+        entries.setdefault(s.service(k), []).append(file_entry(s, k))
+    for name, services in entries.items():
+        write_file(s, name, {"services": services})
+
+
+def write_checks(s):
+    """Writes one file with a fifth of the instances, each of which has a top-level check."""
+    s.fifth = s.n // 5
+    write_file(s, "checks", {"services": [file_entry(s, k) for k in range(s.fifth)], "checks": [
+        {"id": f"c{k}", "name": "ttl", "service_id": f"i{k}", "ttl": "1h"} for k in range(s.fifth)]})
+
+
+def add_file(s):
+    write_file(s, "one", {"service": {"name": "one", "id": "one", "address": "10.250.0.1", "port": 80,
+                                      "meta": {"serial": f"at-{s.serial}-"}}})
+
+
+def remove_files(s):
+    for path in s.files.iterdir():
+        path.unlink()
+
+
+def files(s):
+    write_files(s)
+    s.start()
+    until("instances", "n")(s)
+
+
+# ── a webhook, and a virtual address for each tenth service ──
+
+class Webhook(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.server.bodies += self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response(200)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+def configured(s):
+    s.webhook = webhook = http.server.HTTPServer(("127.0.0.1", 0), Webhook)
+    webhook.bodies = b""
+    threading.Thread(target=webhook.serve_forever, args=(0.1,), daemon=True).start()
+    names = ["web", *(f"s{number}" for number in range(10, s.services, 10))]
+    s.virtual = len(names)
+    s.config.write_text(
+        f"[notify ops]\ntype = webhook\nurl = http://127.0.0.1:{webhook.server_port}/\ngroup_wait = 0\n"
+        "[region here]\nsubnets = 10.0.0.0/8, 127.0.0.0/8\n" +
+        "".join(f"[service {name}]\nvirtual = 198.18.{k // 250}.{k % 250 + 1}:80\n" for k, name in enumerate(names)))
+    registry(s)
+    s.cleanup.callback(webhook.server_close)
+    s.cleanup.callback(webhook.shutdown)
+
+
+def delivered(text):
+    """Waits until the webhook has received `text`, and no notification is pending."""
+    def run(s):
+        s.wait(lambda: text.encode() in s.webhook.bodies and b"waiting\r\n:0\r\n" in s.pipeline(["NOTIFY"]))
+        s.webhook.bodies = b""
+    return run
+
+
+def report_tenth(status):
+    return lambda s: verify(s, s.for_each(f"REPORT {{}} {status}", range(PER_HOST + 1, s.n, PER_HOST + 1)), "OK")
