@@ -1,7 +1,7 @@
 # Benchmarks of queries, renewals and health checks, compared with other servers. Each target updates its sections of
 # tests/bench/RESULTS.md. See tests/bench/run --help for options.
 bench_tools = tests/bench/beside_etcd tests/bench/echo tests/bench/generator tests/bench/http_load tests/bench/load \
-	tests/bench/sqlite_rate tests/bench/target
+	tests/bench/iterations.so tests/bench/sqlite_rate tests/bench/target tests/bench/usage
 if FULL_BUILD
 check_PROGRAMS += $(bench_tools)
 endif
@@ -20,10 +20,12 @@ tests_bench_sqlite_rate_SOURCES = tests/bench/sqlite_rate.c
 tests_bench_sqlite_rate_LDADD = $(SQLITE_LIBS)
 tests_bench_target_SOURCES = tests/bench/target.c
 tests_bench_target_LDADD =
-EXTRA_PROGRAMS += tests/bench/hotbench
+EXTRA_PROGRAMS += tests/bench/hotbench tests/bench/registry
 tests_bench_hotbench_SOURCES = tests/bench/hotbench.c $(dns_fixture)
 tests_bench_hotbench_LDADD = $(PURE_LIBS)
-CLEANFILES += tests/bench/hotbench
+tests_bench_registry_SOURCES = tests/bench/registry.c
+tests_bench_registry_LDADD = $(PURE_LIBS)
+CLEANFILES += tests/bench/hotbench tests/bench/registry
 dist_check_SCRIPTS += tests/bench/smoke
 if FULL_BUILD
 bench_tests = tests/bench/smoke
@@ -41,7 +43,7 @@ EXTRA_DIST += \
 
 bench_run = $(srcdir)/tests/bench/run --build $(abs_builddir) --results $(srcdir)/tests/bench/RESULTS.md
 
-.PHONY: bench bench-checks bench-scale bench-store bench-cluster
+.PHONY: bench bench-checks bench-scale bench-store bench-cluster bench-registry
 bench: rollcalld rollcall $(bench_tools)
 	$(bench_run) paths answers forward renewals
 
@@ -107,9 +109,6 @@ bench-fleet: rollcalld rollcall-agent rollcall-cluster tests/bench/crowd tests/b
 bench-paths: rollcalld $(bench_tools)
 	$(bench_run) paths
 
-if FULL_BUILD
-check_PROGRAMS += tests/bench/iterations.so tests/bench/usage
-endif
 tests_bench_usage_SOURCES = tests/bench/usage.c
 tests_bench_usage_LDADD =
 tests_bench_iterations_so_SOURCES = tests/bench/iterations.c
@@ -124,6 +123,9 @@ CLEANFILES += operations.md
 bench-operations: rollcalld rollcall tests/bench/iterations.so tests/bench/usage
 	$(srcdir)/tests/lib/peers "$(PEERS)" consul
 	ROLLCALL_TEST_PEERS="$(PEERS)" $(bench_run) operations --results operations.md $(OPERATIONS_FLAGS)
+
+bench-registry: tests/bench/registry
+	tests/bench/registry
 
 .PHONY: check-instructions
 check-instructions: tests/bench/hotbench

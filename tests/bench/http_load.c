@@ -1,7 +1,7 @@
 /* HTTP load generator: http_load HOST PORT CONNECTIONS SECONDS METHOD TARGET [BODY]
  *
- * Each connection has one request in flight. "@" in TARGET and BODY is replaced by the request number. The output is JSON
- * with requests, seconds and errors (responses with a status other than 200). */
+ * Each connection has one request in flight. "@" in TARGET and BODY is replaced by the request number. The output is
+ * JSON with requests, seconds and errors (responses with a status other than 200). */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>

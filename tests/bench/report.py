@@ -8,7 +8,7 @@ HEAD = "# Benchmark results\n"
 # The first two sections are written by hand.
 ORDER = ("Summary", "Conditions of the comparison", "Reading the tables", "Query paths", "Answers", "Forwarding",
          "Renewals", "Comparison with the previous release", "Checks", "Silent clients", "Scale", "Store", "Cluster",
-         "Large cluster", "Import and export", "Import from Consul", "HTTP", "Agent", "Idle agents", "Control thread",
+         "Large cluster", "Import and export", "Import from Consul", "Operations", "Agent", "Idle agents",
          "Failover", "Virtual addresses", "Everyday events", "Fleet")
 
 

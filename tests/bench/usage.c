@@ -1,7 +1,7 @@
 /* usage FILE PROGRAM ARGUMENT...
  *
  * Runs a program, writes its CPU time in microseconds and its peak memory in KiB to FILE, and exits with its status.
- * A direct child of the benchmark would report Python's memory, because the peak survives exec. SIGTERM is passed on. */
+ * It passes SIGTERM on. A direct child of the benchmark would report Python's memory: the peak survives exec. */
 #include <signal.h>
 #include <stdio.h>
 #include <sys/prctl.h>

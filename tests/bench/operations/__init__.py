@@ -35,7 +35,7 @@ TITLE = "Operations"
 DEFAULTS = {"pairs": 5, "seconds": 20.0, "sizes": [100, 10000, 100000], "layouts": BOTH, "consul_size": 10000,
             "operation": "", "programs": None}
 QUICK = {**DEFAULTS, "pairs": 1, "seconds": 60.0, "sizes": [100]}
-ROUND_SAMPLES, ROUND_S = 3, 0.02  # A subject's turn ends at either limit.
+ROUND_SAMPLES, ROUND_S = 5, 0.02  # A subject's turn ends at either limit.
 CELL_S = 0.4  # A subject that has taken this long gets no further turn.
 SCENE_FACTOR = 3  # A scene may take this many time limits.
 

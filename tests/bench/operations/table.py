@@ -1,4 +1,4 @@
-"""The operations, by scene. They run in this order, and each leaves the registry as it found it, or restarts the server.
+"""The operations, by scene. They run in this order. Each leaves the registry as it was, or restarts the server.
 
 A row has its scale, the step that is timed, and what Consul does for the same result. The steps `before` and `after`
 are not timed; `after` usually proves that a change has happened by undoing it."""
@@ -90,7 +90,6 @@ CHECKS = read(ALL, "/v1/health/state/any", Each('"CheckID"', "n"))
 CRITICAL = read(ONE, "/v1/health/state/critical", r"^\[\]")
 LEADER = read(ONE, "/v1/status/leader", r":\d")
 SELF = read(ONE, "/v1/agent/self", "Datacenter")
-WATCHERS = watchers(1000, "/v1/health/service/web", "a new instance", register, "10.250.0.1", [deregister])
 
 CONSUL_API = [
     REGISTER, DEREGISTER, HEARTBEAT, REPORT, DRAIN, UNDRAIN, DRAIN_HOST,
@@ -121,7 +120,7 @@ CONSUL_API = [
     *(Row(ONE, request(f"GET /v1/kv/{key}", status=404), SAME) for key in ("key", "?recurse")),
     Row(ONE, over_tls("/v1/health/node/host1", "i19"), SAME),
     Row(WEB, over_tls("/v1/health/service/web", IN_WEB), SAME),
-    WATCHERS,
+    watchers(1000, "/v1/health/service/web", "a new instance", register, "10.250.0.1", [deregister]),
     watchers(100, "/v1/health/state/critical", "a failure", failing, "service:i0", [passing]),
     watchers(100, "/v1/catalog/nodes", "a new node", add_node, "10.250.0.2", [remove_node]),
     watchers(100, "/v1/catalog/nodes", "no new node", register, '"host1"',
@@ -144,7 +143,7 @@ def client_hellos(s):
 
 def subscribers(title, opening, ready, interface):
     step = sequence(f"{title}: 1,000 watchers, a new instance", add, receive("10.250.0.1"), interface=interface)
-    return Row(ONE, step, WATCHERS, [opening, receive(ready)], [remove], (SMALL,))
+    return Row(ONE, step, None, [opening, receive(ready)], [remove], (SMALL,))
 
 
 COMMANDS = [
@@ -214,7 +213,7 @@ NATIVE = [
     Row(WEB, stream("GET /v1/events?service=web", "event: live"), SERVICE),
     Row(ALL, stream("GET /v1/events", "event: live"), CHECKS),
     subscribers("GET /v1/events?service=web", open_requests("/v1/events?service=web", 1000), "event: live", HTTP),
-    Row(ONE, sequence("500 TLS handshakes at once", client_hellos, receive("\x16\x03\x03"), interface=HTTP), SAME,
+    Row(ONE, sequence("500 TLS handshakes at once", client_hellos, receive("\x16\x03\x03"), interface=HTTP),
         layouts=(SMALL,)),
     Row(ONE, get("/v1/server", '"n1"'), SELF),
     *(Row(ONE, get(target, expected)) for target, expected in (
@@ -257,7 +256,8 @@ CLIENTS = [
     Row(ONE, client(f"drain --host {HOST} --wait", "safe"), after=[is_drained, undrain_host], layouts=(SMALL,)),
     Row(ONE, client("set --weight 5 web i10"), after=[reset]),
     Row(WEB, client("set --answer one web"), after=[reset_answer]),
-    Row(ALL, client("ls", Each("\n", "services")), Row(ALL, client("catalog services -tags", Each("blue", "services")))),
+    Row(ALL, client("ls", Each("\n", "services")),
+        Row(ALL, client("catalog services -tags", Each("blue", "services")))),
     Row(WEB, client("ls web", Each("passing", "web")), CONSUL_LIST),
     Row(WEB, client("--json ls web", IN_WEB), CONSUL_LIST),
     Row(ONE, client(f"ls --host {HOST}", "i19"), Row(ONE, client("catalog services -node host1", "web"))),
@@ -387,9 +387,15 @@ CONFIGURED = [
 ONE_ID = [write(sequence("PUT /v1/agent/check/pass/service:app, an ID that each host uses",
                          put("/v1/agent/check/pass/service:app")))]
 
+
+def changed(row):
+    """Lets a change precede each sample, so that a read cannot get the response that the previous one has cached."""
+    return row if row.before else row._replace(before=[REPORT.step, passing])
+
+
 # (scene, rows, layouts)
 SCENES = (
-    (scenes.registry, CONSUL_API + COMMANDS + NATIVE + CLIENTS + RESPONSES + WHOLE, BOTH),
+    (scenes.registry, [*map(changed, CONSUL_API + COMMANDS + NATIVE + CLIENTS + RESPONSES), *WHOLE], BOTH),
     (scenes.configured, CONFIGURED, BOTH),
     (scenes.files, SERVICE_FILES, BOTH),
     (scenes.one_id, ONE_ID, (LARGE,)),

@@ -1,5 +1,5 @@
 """Slow work is divided among event loop iterations, and one client's work does not keep the server from others.
-The tests count iterations and revisions; tests/bench/control.py measures the time."""
+The tests count iterations and revisions; tests/bench/operations measures the time."""
 
 import contextlib
 import http.client
