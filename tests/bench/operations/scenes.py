@@ -18,8 +18,8 @@ def registry(s):
 
 
 def empty(s):
-    for path in s.files.iterdir():
-        path.unlink()
+    s.stop()
+    remove_files(s)
     s.start()
 
 
@@ -47,11 +47,11 @@ def one_id(s):
 
 
 def services_down(s):
-    """A quarter as many services as there would be instances have lost their only instance."""
+    """A quarter as many services as there would be instances have only a critical one."""
     s.start()
     s.down = s.n // 4
-    s.pipeline(f"REGISTER s{k} {address(k // PER_HOST)} 80 ID i TTL 1h" for k in range(s.down))
-    s.pipeline(f"DEREGISTER s{k} i CRASHED" for k in range(s.down))
+    s.pipeline(f'REGISTER s{k} {address(k // PER_HOST)} 80 ID i TTL 1h CHECK "ttl 1h"' for k in range(s.down))
+    s.pipeline(f"REPORT s{k} i {status}" for status in ("PASSING", "CRITICAL") for k in range(s.down))
 
 
 def zone(s):
@@ -135,6 +135,7 @@ def remove_files(s):
 
 
 def files(s):
+    s.stop()
     write_files(s)
     s.start()
     until("instances", "n")(s)
@@ -171,7 +172,7 @@ def configured(s):
 def delivered(text):
     """Waits until the webhook has received `text`, and no notification is pending."""
     def run(s):
-        s.wait(lambda: text.encode() in s.webhook.bodies and b"waiting\r\n:0\r\n" in s.pipeline(["NOTIFY"]))
+        s.wait(lambda: b"waiting\r\n:0\r\n" in s.pipeline(["NOTIFY"]) and text.encode() in s.webhook.bodies)
         s.webhook.bodies = b""
     return run
 

@@ -92,16 +92,18 @@ class Subject:
         return machine.settled_seconds(self.server.pid) - self.polling_s
 
     def wait(self, condition):
-        """Waits until `condition` holds. What it costs the server to answer the question does not count."""
-        pause_s = 0.002
-        while True:
+        """Waits until `condition` holds. What it costs the server to answer the question does not count. That is the
+        least that was seen, because the awaited work can coincide with any question but the one after the end."""
+        def ask():
             before = machine.settled_seconds(self.server.pid)
-            is_idle = not machine.is_running(self.server.pid)
-            holds = is_idle and condition()
-            self.polling_s += machine.settled_seconds(self.server.pid) - before if is_idle else 0
-            if holds:
-                return
+            holds = condition()
+            costs_s.append(machine.settled_seconds(self.server.pid) - before)
+            return holds
+        costs_s, pause_s = [], 0.005
+        while not ask():
             time.sleep(pause_s := min(2 * pause_s, 0.2))
+        ask()
+        self.polling_s += len(costs_s) * min(costs_s)
 
     def reset_peaks(self):
         self.client_s = self.client_bytes = 0

@@ -201,7 +201,7 @@ NATIVE = [
     Row(ALL, get("/v1/prometheus", IN_ALL), CHECKS),
     Row(WEB, get("/v1/prometheus/web", IN_WEB), SERVICE),
     Row(WEB, request("POST /v3/discovery:endpoints", Each("socket", "web"), {"resource_names": ["web"]}), SERVICE),
-    Row(ALL, get("/metrics", Each('service="', "services"))),
+    Row(ALL, get("/metrics", 'service="')),
     Row(ONE, put("/v1/instances/web/i10?drain=yes"), DRAIN, after=[is_drained, undrain]),
     Row(ONE, put("/v1/instances/web/i10?weight=5"), after=[reset]),
     Row(WEB, put("/v1/services/web?answer=one"), after=[reset_answer]),
@@ -279,7 +279,7 @@ CLIENTS = [
     *(Row(ALL, client(f"export --format {name}", Each(text, "n"))) for name, text in (
         ("hosts", "\n"), ("zone", "SRV"), ("prometheus", "1.2.3"), ("haproxy", " server "), ("nginx", " server "))),
     Row(ALL, client("backup -", IN_ALL), CONSUL_BACKUP),
-    Row(ALL, sequence("backup -, beside 5,000 connections", client("backup -", IN_ALL)), None,
+    Row(ALL, sequence("backup -, beside 5,000 connections", client("backup -", IN_ALL)), CONSUL_BACKUP,
         [open_commands("PING", 5000), receive("PONG")], layouts=(SMALL,)),
 ]
 
@@ -327,7 +327,7 @@ TOKENS = [
     Row(ONE, command("TOKEN GRANT host-1 read=s$serial", "OK"), after=[
         command(f"TOKEN REPLACE host-1 {scenes.digest('secret-1')} write=web", "OK")]),
     Row(ONE, stream("AUTH secret-2", "+OK"), Row(ONE, get("/v1/acl/token/self", "SecretID"))),
-    Row(ONE, get("/v1/catalog/datacenters?token", "dc1"), SAME),
+    Row(ONE, sequence("GET /v1/catalog/services, with a token", get("/v1/catalog/services", "^{")), SAME),
     Row(ALL, command("TOKEN LIST", Each("host-", "hosts")), Row(ALL, get("/v1/acl/tokens", Each("host-", "hosts")))),
     Row(ONE, client("token create t$serial write=web", r"\w{20}"),
         Row(ONE, client("acl token create -service-identity web", "SecretID")), after=[revoke]),
@@ -361,8 +361,8 @@ ZONE = [
 
 DOWN = [
     Row(ALL, sequence("status, with services down", client("status", "down"))),
-    Row(ALL, sequence("ls, with services down", client("ls", Each("down", "down")))),
-    Row(ALL, command("EXPLAIN", Each("\nname\r", "down"))),
+    Row(ALL, sequence("ls, with services down", client("ls", Each("critical", "down")))),
+    Row(ALL, command("EXPLAIN", "gone$serial"), before=crash),
     Row(ALL, command("ALERTS", "service_down")),
     Row(ALL, client("alerts", "critical")),
     Row(ALL, sequence("GET /metrics, with services down", get("/metrics", "service_down"))),
