@@ -78,8 +78,10 @@ def verdicts(results):
 
 
 def failures(results):
+    """The baseline is exempt, because it may lack an operation."""
     return [f"{result.title} ({result.layout}, {n:,}) failed with {name}: {cell.error}" for result in results
-            for (name, n), cell in result.cells.items() if cell.error and not cell.error.startswith(TIMED_OUT)]
+            for (name, n), cell in result.cells.items()
+            if name != BASELINE and cell.error and not cell.error.startswith(TIMED_OUT)]
 
 
 def figures(cell):
