@@ -168,6 +168,8 @@ COMMANDS = [
     Row(ALL, command("LIST", Each("\nregistered\r", "services")), SERVICES),
     Row(WEB, command("LIST web", IN_WEB), SERVICE),
     Row(WEB, command("LIST web SECRETS CONSISTENT", IN_WEB), SERVICE),
+    Row(ONE, command('FIND i10 "" web CONSISTENT', r"\ni10\r")),
+    Row(ONE, command(f'FIND "" {HOST}', "i19"), ONE_NODE),
     Row(ALL, command("EXPLAIN wbe", "web")),
     Row(WEB, stream("WATCH web", "\r\nlive\r\n"), SERVICE),
     Row(ALL, stream("WATCH", "\r\nlive\r\n"), CHECKS),
@@ -287,6 +289,7 @@ CLIENTS = [
 RESPONSES = [
     Row(ONE, command("PICK web", r"\ni\d")),
     Row(ONE, command("PICK web TAG blue", r"\ni\d")),
+    Row(WEB, command("RESOLVE web", Each("\ni", "web")), SERVICE),
     Row(WEB, command("EXPLAIN web", "web.service.local")),
     Row(WEB, get("/v1/query?name=web.service.local", "NOERROR")),
     Row(WEB, get("/v1/explain/web", "web.service.local")),
