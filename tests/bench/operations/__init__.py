@@ -97,7 +97,7 @@ class Stage:
             with time_limit(SCENE_FACTOR * self.args.seconds):
                 if s.server is None:
                     self.scene(s)
-                s.connect()
+                s.keep_alive()
         except (TimedOut, machine.Failure) as error:
             self.broken[s] = type(error)(f"{error}, in the preparation")
             raise self.broken[s] from None

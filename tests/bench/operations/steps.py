@@ -180,6 +180,11 @@ def receive(marker, is_required=True):
     return run
 
 
+def set_aside(s):
+    """Keeps the waiting connections open until the sample ends, but no longer reads them."""
+    s.idle, s.waiting = s.waiting, []
+
+
 def stream(line, marker):
     """Sends a command or a GET request on a new connection, and reads up to `marker`."""
     if line.startswith("GET "):

@@ -6,6 +6,7 @@ agent or Consul's catalog would have them. In both layouts, the service web has 
 import contextlib
 import http.client
 import json
+import math
 import mmap
 import os
 import selectors
@@ -22,6 +23,7 @@ SMALL, LARGE = "small", "large"
 PER_HOST = 10
 TAGS, META = ["blue", "v2"], {"version": "1.2.3", "rack": "r7"}
 ADMIN = "admin-token-123"
+REPORT_S = 20  # A host counts as silent after a minute without a report.
 END = b"the-end\r\n"
 
 
@@ -39,7 +41,7 @@ class Subject:
         self.server = self.token = None
         self.serial = self.digest = 0
         self.client_s = self.client_bytes = self.polling_s = 0
-        self.waiting, self.cleanup = [], contextlib.ExitStack()
+        self.waiting, self.idle, self.cleanup = [], [], contextlib.ExitStack()
         self.files = directory / "services"
         self.files.mkdir(parents=True)
 
@@ -74,7 +76,7 @@ class Subject:
             raise machine.Failure(f"{method} {target}: status {self.response.status}, {data[:200]}")
         return data
 
-    def connect(self):
+    def keep_alive(self):
         """Replaces the connection, which the server may have closed as idle."""
         self.connection.close()
         self.connection.connect()
@@ -85,8 +87,9 @@ class Subject:
         self.waiting[-1].sendall(data)
 
     def hang_up(self):
-        while self.waiting:
-            self.waiting.pop().close()
+        for connection in self.waiting + self.idle:
+            connection.close()
+        self.waiting, self.idle = [], []
 
     def cpu_s(self):
         return machine.settled_seconds(self.server.pid) - self.polling_s
@@ -131,6 +134,7 @@ class Rollcall(Subject):
 
     def start(self):
         self.stop()
+        self.reported_at = math.inf
         (self.dir / "iterations").write_bytes(bytes(8))
         with open(self.dir / "iterations", "r+b") as f:
             self.gauge = self.cleanup.enter_context(mmap.mmap(f.fileno(), 8))
@@ -186,7 +190,16 @@ class Rollcall(Subject):
         self.fill_own_host()
         self.register(range(PER_HOST, self.n))
         self.for_each("REPORT {} PASSING", range(PER_HOST, self.n))
+        self.report_hosts()
+
+    def report_hosts(self):
+        self.reported_at = time.monotonic()
         self.pipeline(f"HOSTINFO h{host} host{host} {address(host)} 4.0.0 fresh" for host in range(self.hosts))
+
+    def keep_alive(self):
+        super().keep_alive()
+        if time.monotonic() > self.reported_at + REPORT_S:
+            self.report_hosts()
 
     def reset_peaks(self):
         super().reset_peaks()
@@ -220,7 +233,7 @@ class Consul(Subject):
 
     def is_ready(self):
         with contextlib.suppress(OSError, machine.Failure):
-            self.connect()
+            self.keep_alive()
             return b"serfHealth" in self.request("GET", "/v1/health/node/bench")
         return False
 

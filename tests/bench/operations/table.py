@@ -7,8 +7,8 @@ from collections import namedtuple
 
 from . import scenes
 from .steps import (FILES, HTTP, PROTOCOL, Each, client, command, distant, eventually, get, open_blocking,
-                    open_commands, open_requests, over_tls, put, receive, reload, request, sequence, stream, until,
-                    verify)
+                    open_commands, open_requests, over_tls, put, receive, reload, request, sequence, set_aside, stream,
+                    until, verify)
 from .subjects import LARGE, PER_HOST, SMALL
 
 # The result is about one instance, host or token; about the service web; or about everything.
@@ -40,6 +40,7 @@ is_drained = command(f"HOST {HOST}", r"\nserved\r\n:0")
 is_served = command(f"HOST {HOST}", Each("\nserved\r\n:1", "per_host"))
 recover = [command(f"HOST {HOST}", "warning"), command("REPORT web i10 PASSING", "OK")]
 reset, reset_answer = command("OVERRIDE web i10 RESET", "^:1"), command("OVERRIDE web RESET", "^:1")
+crowd = [open_commands("PING", 5000), receive("PONG"), set_aside]
 unsilence = command("SILENCE web 0", "")
 crash = [command("REGISTER gone$serial 10.250.0.1 80 ID x", "x"), command("DEREGISTER gone$serial x CRASHED", "^:1")]
 
@@ -175,6 +176,8 @@ COMMANDS = [
     Row(ALL, stream("WATCH", "\r\nlive\r\n"), CHECKS),
     subscribers("WATCH web", open_commands("WATCH web", 1000), "\r\nlive\r\n", PROTOCOL),
     subscribers("SUBSCRIBE web", open_commands("SUBSCRIBE web", 1000), "web", PROTOCOL),
+    Row(ONE, sequence("WATCH web, beside 5,000 connections", stream("WATCH web", "\r\nlive\r\n")), SERVICE,
+        crowd, layouts=(SMALL,)),
     Row(ONE, stream("PSUBSCRIBE w*", "psubscribe")),
     Row(ONE, stream("UNSUBSCRIBE", "unsubscribe")),
     Row(ONE, stream("PUNSUBSCRIBE", "punsubscribe")),
@@ -282,7 +285,7 @@ CLIENTS = [
         ("hosts", "\n"), ("zone", "SRV"), ("prometheus", "1.2.3"), ("haproxy", " server "), ("nginx", " server "))),
     Row(ALL, client("backup -", IN_ALL), CONSUL_BACKUP),
     Row(ALL, sequence("backup -, beside 5,000 connections", client("backup -", IN_ALL)), CONSUL_BACKUP,
-        [open_commands("PING", 5000), receive("PONG")], layouts=(SMALL,)),
+        crowd, layouts=(SMALL,)),
 ]
 
 # These make the publisher build responses, which it then keeps up to date.
@@ -359,7 +362,7 @@ ZONE = [
     Row(ALL, sequence("a reload with an unchanged zone file", reload(), interface=FILES)),
     Row(ALL, sequence("a reload with a changed zone file", reload(), interface=FILES), None, [scenes.write_zone],
         [get("/v1/query?name=serial.service.local&type=TXT", r'\b$serial\b')]),
-    Row(ONE, command("ZONE service.local", "records")),
+    Row(ALL, command("ZONE service.local", "records")),
 ]
 
 DOWN = [
