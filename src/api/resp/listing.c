@@ -232,13 +232,13 @@ static void add_match(struct listing *l, const struct instance *i)
     l->remaining++;
 }
 
-struct search {
+struct match_query {
     const char *service, *name;
     const struct address *address;
     enum { SEARCH_ALL, SEARCH_DIRECT, SEARCH_INDIRECT } part; /* by spec_has_indirect_addresses */
 };
 
-static bool is_match(const struct listing *l, const struct search *q, const struct instance *i)
+static bool is_match(const struct listing *l, const struct match_query *q, const struct instance *i)
 {
     const struct instance_spec *d = i->spec;
     if (q->part != SEARCH_ALL && spec_has_indirect_addresses(d) != (q->part == SEARCH_INDIRECT))
@@ -251,7 +251,7 @@ static bool is_match(const struct listing *l, const struct search *q, const stru
 }
 
 /* Adds the matches among the instances that the index has under `host`, or among all if that is NULL. */
-static void add_matches(struct listing *l, const struct search *q, const char *host)
+static void add_matches(struct listing *l, const struct match_query *q, const char *host)
 {
     struct registry *r = l->context.registry;
     struct registry_cursor walk;
@@ -278,10 +278,10 @@ struct listing *listing_of_matches(const struct render_context *context, const c
         add_match(l, by_id);
     } else if (name[0] == '\0' && address != NULL && address->host == NULL) {
         const struct ip_endpoint at = ip_endpoint_of(!address->has_v4, address->has_v4 ? address->v4 : address->v6, 0);
-        add_matches(l, &(struct search){service, name, address, SEARCH_DIRECT}, ip_endpoint_address(&at, text));
-        add_matches(l, &(struct search){service, name, address, SEARCH_INDIRECT}, HOST_INDIRECT);
+        add_matches(l, &(struct match_query){service, name, address, SEARCH_DIRECT}, ip_endpoint_address(&at, text));
+        add_matches(l, &(struct match_query){service, name, address, SEARCH_INDIRECT}, HOST_INDIRECT);
     } else {
-        add_matches(l, &(struct search){service, name, address, SEARCH_ALL}, NULL);
+        add_matches(l, &(struct match_query){service, name, address, SEARCH_ALL}, NULL);
     }
     return l;
 }
