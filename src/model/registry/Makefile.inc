@@ -116,6 +116,8 @@ libregistry_a_SOURCES = \
 	src/model/registry/token/lookup.c \
 	src/model/registry/token/request.c \
 	src/model/registry/token/request.h \
+	src/model/registry/token/secrets.c \
+	src/model/registry/token/secrets.h \
 	src/model/registry/token/token.h \
 	src/model/registry/write/commit.c \
 	src/model/registry/write/commit.h \
