@@ -714,8 +714,9 @@ static bool is_listed(const struct host_reports *all, const struct report_record
 {
     if (is_drained(all, h))
         return true;
+    bool awaits_judgement = h->reported_ms != 0 && h->present_until_ms != 0; /* judge_silence runs only now and then. */
     if (!is_silent)
-        return is_present(all, h);
+        return is_present(all, h) || (awaits_judgement && !is_revoked(all, h));
     return !is_revoked(all, h) &&
            registry_name_holder(all->deps.registry, h->saved.name, h->saved.address, h->host) == NULL;
 }

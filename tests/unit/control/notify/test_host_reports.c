@@ -386,6 +386,25 @@ static void a_host_without_instances_is_silent_on_all_nodes_until_it_returns(voi
     assert_silent("");
 }
 
+static void count_host(void *n, const struct listed_host *host)
+{
+    ++*(unsigned *)n;
+}
+
+static void a_host_stays_listed_while_it_falls_silent(void **state)
+{
+    start_agents(5); /* They report in different seconds, so some fall silent between two rounds. */
+    for (size_t i = 0; i < w.n_agents; i++)
+        w.agents[i].is_running = false;
+    for (unsigned second = 0; second < 2 * MINUTE_S; second++) {
+        unsigned n = 0;
+        run(1);
+        host_reports_each(w.reports, count_host, &n);
+        assert_int_equal(n, w.n_agents);
+    }
+    assert_listed("");
+}
+
 static void a_host_that_moves_to_another_node_is_not_silent(void **state)
 {
     restart(true);
@@ -506,6 +525,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(other_nodes_know_a_host_by_its_instances_or_for_a_day, setup, teardown),
         cmocka_unit_test_setup_teardown(a_host_without_instances_is_silent_on_all_nodes_until_it_returns, setup,
                                         teardown),
+        cmocka_unit_test_setup_teardown(a_host_stays_listed_while_it_falls_silent, setup, teardown),
         cmocka_unit_test_setup_teardown(a_host_that_moves_to_another_node_is_not_silent, setup, teardown),
         cmocka_unit_test_setup_teardown(a_shared_name_alerts_unless_one_machine_replaces_the_other, setup, teardown),
         cmocka_unit_test_setup_teardown(a_node_without_saved_alerts_lists_a_shared_name_at_once, setup, teardown),
