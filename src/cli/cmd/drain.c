@@ -508,6 +508,8 @@ static int watch_drain(struct cli *cli, const struct drain_request *request, con
         int status = disruption_reassess(cli, &request->scope, before, after);
         if (status != CLI_OK && is_last)
             return cli_fail(status, "drained, but cannot tell whether other instances still work");
+        if (status == CLI_OK && after->n_undrained > 0)
+            return cli_fail(CLI_REFUSED, "not safe to stop: the drain has ended meanwhile, or missed a new instance");
         if (status == CLI_OK && (is_last || after->awaited.len > 0))
             return CLI_OK;
 

@@ -205,6 +205,18 @@ def test_it_undoes_only_its_own_drain_if_another_host_drains_too(server, only):
         assert drain.end() == 0 and json.loads(drain.stdout()) == {"safe_s": 5} and served(s, "web") == [TWO]
 
 
+@pytest.mark.invariant
+@pytest.mark.parametrize("target", [("web", "127-0-0-2"), ("--host", ONE), ("--host", ONE, "--only", "web")])
+def test_it_fails_if_someone_ends_its_drain(server, target):
+    s = server()
+    register(s, "web", ONE), register(s, "web", TWO)
+    with CliProcess(s, "drain", "--wait", *target) as drain:
+        drain.wait_line("draining")
+        s.cli("drain", "--off", *target)
+        assert drain.end() == REFUSED and drain.lines()[-1] != "safe to stop"
+        assert "not safe to stop" in drain.stderr() and served(s, "web") == [ONE, TWO]
+
+
 def test_after_an_undo_it_does_not_trust_a_new_instance_at_once(server):
     s = server()
     one, two = register(s, "web", ONE), register(s, "web", TWO)
