@@ -611,15 +611,29 @@ static bool has_label(const struct reply *instance, const char *label)
     return label_equal(reply_field_text(instance, "id", ""), label) || cli_lists_label(instance, "tags", label);
 }
 
-/* Adds the requested items to `out`, sorted. */
-static int fetch(const struct cli *cli, const struct ls_request *request, struct packed_list *out)
+/* Returns false if the list has begun, but broken off. The caller ends `list`. */
+static bool receive(const struct cli *cli, const struct ls_request *request, struct pager *list,
+                    struct packed_list *out)
 {
     const char *label = request->service.label;
-    struct pager list;
-    cli_list(cli, request->argv, request->argc, &list);
-    for (const struct reply *item; (item = pager_next(&list)) != NULL;)
+    *out = (struct packed_list){0};
+    cli_list(cli, request->argv, request->argc, list);
+    bool has_begun = list->error.code == 0;
+    for (const struct reply *item; (item = pager_next(list)) != NULL;)
         if (label[0] == '\0' || has_label(item, label))
             packed_add(out, item);
+    return !has_begun || list->error.code == 0;
+}
+
+/* Stores the requested items in `out`, sorted. */
+static int fetch(const struct cli *cli, const struct ls_request *request, struct packed_list *out)
+{
+    struct pager list;
+    if (!receive(cli, request, &list, out)) { /* The connection has moved to the next server. */
+        connection_finish(cli, &list);
+        packed_fini(out);
+        receive(cli, request, &list, out);
+    }
     int status = cli_end_list(cli, request->argv[0], &list);
     if (status != CLI_OK)
         return status;

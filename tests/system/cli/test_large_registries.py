@@ -172,6 +172,16 @@ def test_a_list_that_breaks_off_is_no_result(server, command):
     assert (done.returncode, done.stdout) == (3, "")
 
 
+def test_ls_asks_the_next_server_if_a_list_breaks_off(server):
+    s = server()
+    register(s, [("web", f"i{n}", address(n)) for n in range(LONG)])
+    with proxy_of(s) as proxy:
+        proxy.reply_limit = 50000
+        done = s.cli("-s", f"{proxy.address},{s.registry_host}:{s.registry_port}", "--json", "ls", "web")
+        assert proxy.n_reply_bytes > proxy.reply_limit
+    assert sorted(row["id"] for row in json.loads(done.stdout)) == sorted(f"i{n}" for n in range(LONG))
+
+
 def test_a_kept_connection_that_breaks_is_no_error(server):
     s = server(options={"dns.ttl": 1})
     register(s, [("web", "a", address(0))])
