@@ -169,7 +169,17 @@ static void on_request(struct ev_loop *loop, struct ev_io *io, int events)
     if (s->reload_client < 0)
         return;
     ev_io_stop(loop, io); /* Other clients wait in the backlog until this one has its reply. */
-    server_reload(s);
+    if (s->upgrade_out.stage != HANDOVER_IDLE) /* The new process has read the files, and would undo the reload. */
+        reply(s, "the server is being replaced; reload the new process");
+    else
+        server_reload(s);
+}
+
+void server_reload_stop(struct server *s)
+{
+    if (s->reload_client >= 0)
+        reply(s, "the server has stopped, or has been replaced");
+    loader_discard(s, loader_take(&s->loader));
 }
 
 /* Writes the name of the --reload socket of server `pid` to `out`, and returns `out`. The name includes the PID

@@ -699,7 +699,7 @@ static void ignore_signals(void)
 void server_stop(struct server *s)
 {
     ignore_signals();
-    loader_discard(s, loader_take(&s->loader));
+    server_reload_stop(s);
     crashes_stop(s);
     old_process_stop(s);
     modules_stop(&s->modules);

@@ -156,6 +156,7 @@ int server_apply_shared(struct server *s, const struct ini_file *shared, struct 
 void server_reload_tick(struct server *s); /* Reports successful reloads once all modules have completed them. */
 /* Starts to accept `rollcalld --reload` clients, each of which causes a reload. Logs a warning if that fails. */
 void server_reload_listen(struct server *s);
+void server_reload_stop(struct server *s); /* Abandons a reload, and tells its client. */
 /* Makes the server with this PID reload, and waits for the result. Returns 0, ERR_IO if there is no reply, or
  * ERR_BADARG with the server's reason if the reload has failed. */
 int server_reload_request(pid_t pid, struct err *e) MUST_CHECK;

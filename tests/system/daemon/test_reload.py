@@ -290,3 +290,14 @@ def test_the_server_works_during_a_slow_reload_and_loads_again_for_a_later_reque
         slow.write("[dns]\nttl = invalid\n")
     assert request.communicate(timeout=TIMEOUT_S)[1] == "" and ttl(s, s.name("web")) == 4
     assert "event=reload_failed" in s.log()
+
+
+def test_a_stop_ends_a_slow_reload_with_the_reason(server):
+    s = server(config="[dns]\nttl = 2\n")
+    path = s.path("rollcalld.conf")
+    os.remove(path)
+    os.mkfifo(path)
+    request = reload_and_wait(s)
+    with open(path, "w", encoding="utf-8"):  # This waits until the server reads it.
+        s.signal(signal.SIGTERM)
+        assert "the server has stopped" in request.communicate(timeout=TIMEOUT_S)[1] and request.returncode != 0

@@ -87,6 +87,18 @@ def test_database_changes_by_the_new_process_are_undone(server):
         s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "held")
 
 
+def test_a_reload_fails_once_the_new_process_has_read_its_files(server):
+    s = server(**addresses())
+    reload = [s.program, "--reload", str(s.pid)]
+    x = FakeNewProcess(s)
+    after_sockets(x)
+    done = subprocess.run(reload, capture_output=True, text=True, timeout=TIMEOUT_S)
+    assert done.returncode != 0 and "being replaced" in done.stderr
+    x.end()
+    wait_until(lambda: "event=upgrade_failed" in s.log())
+    subprocess.run(reload, check=True, timeout=TIMEOUT_S)
+
+
 def test_handover_serves_dns_and_suspends_expiry(server):
     s = server(**addresses())
     registered = time.monotonic()
