@@ -168,7 +168,7 @@ static void on_request(struct ev_loop *loop, struct ev_io *io, int events)
     s->reload_client = handover_accept(io->fd, &pid);
     if (s->reload_client < 0)
         return;
-    ev_io_stop(loop, io); /* Other clients wait in the backlog until this one has its reply. */
+    ev_io_stop(loop, io);                      /* Other clients wait in the backlog until this one has its reply. */
     if (s->upgrade_out.stage != HANDOVER_IDLE) /* The new process has read the files, and would undo the reload. */
         reply(s, "the server is being replaced; reload the new process");
     else
