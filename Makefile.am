@@ -23,8 +23,10 @@ TESTS =
 EXTRA_DIST = LICENSE README.md zones/service.local.zone
 CLEANFILES =
 BUILT_SOURCES =
+fill_paths = sed -e 's|@bindir[@]|$(bindir)|g' -e 's|@sbindir[@]|$(sbindir)|g' -e 's|@sysconfdir[@]|$(sysconfdir)|g' \
+	-e 's|@pkglibexecdir[@]|$(pkglibexecdir)|g'
 
-# One directory per feature; tests/tree/layers enforces their dependency order. The client needs only the first ten.
+# One directory per feature; tests/tree/layers enforces their dependency order. The client needs only the first eleven.
 include src/base/Makefile.inc
 include src/dns/Makefile.inc
 include src/model/spec/Makefile.inc
@@ -35,6 +37,7 @@ include src/platform/net/Makefile.inc
 include src/control/servicefile/Makefile.inc
 include src/client/Makefile.inc
 include src/cli/Makefile.inc
+include src/setup/Makefile.inc
 if WITH_AGENT
 include src/platform/sys/Makefile.inc
 include src/control/health/Makefile.inc

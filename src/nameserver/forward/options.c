@@ -10,7 +10,7 @@
 
 #define AT(field) .offset = offsetof(struct config_forward, field)
 
-#define LOCAL_RESOLVER_DOMAIN "\21rollcall-resolver\7invalid" /* see cli/setup/local_resolver.sh */
+#define LOCAL_RESOLVER_DOMAIN "\21rollcall-resolver\7invalid" /* see setup/local_resolver.sh */
 
 /* Stores the path of a resolv.conf file as the upstream. Returns ERR_BADARG if it is too long. */
 static int file_parse(const char *text, struct config_upstream *out, struct err *e)

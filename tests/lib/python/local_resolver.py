@@ -59,7 +59,7 @@ class LocalResolver(StubResolver):
     With `release`, a directory of tests/lib/old_release, that release sets the host up and runs the resolver."""
 
     def __init__(self, directory, servers, upstream, release=None):
-        parts = f"{release}/source/src/cli/setup" if release else source_path("src/cli/setup")
+        parts = f"{release}/source/src/cli/setup" if release else source_path("src/setup")
         self.addresses, resolv_conf, config = generate(parts, servers, upstream)
         super().__init__(directory, resolv_conf)
         self.server = Server(config=config, dev=False, dns=None, registry=None, http=None,
