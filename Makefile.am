@@ -36,6 +36,7 @@ include src/platform/config/Makefile.inc
 include src/platform/net/Makefile.inc
 include src/control/servicefile/Makefile.inc
 include src/client/Makefile.inc
+include src/virtual/Makefile.inc
 include src/cli/Makefile.inc
 include src/setup/Makefile.inc
 if WITH_AGENT

@@ -8,13 +8,9 @@ libcli_a_SOURCES = \
 	src/cli/child.h \
 	src/cli/cli.c \
 	src/cli/cli.h \
-	src/cli/cluster_status.c \
-	src/cli/cluster_status.h \
 	src/cli/cmd/alerts.c \
 	src/cli/cmd/backup.c \
 	src/cli/cmd/config.c \
-	src/cli/cmd/config_file.c \
-	src/cli/cmd/config_file.h \
 	src/cli/cmd/deregister.c \
 	src/cli/cmd/doctor.c \
 	src/cli/cmd/drain.c \
@@ -41,6 +37,10 @@ libcli_a_SOURCES = \
 	src/cli/cmd/table.h \
 	src/cli/cmd/token.c \
 	src/cli/cmd/watch.c \
+	src/cli/config/config_file.c \
+	src/cli/config/config_file.h \
+	src/cli/connection.c \
+	src/cli/connection.h \
 	src/cli/doctor/address.c \
 	src/cli/doctor/agents.c \
 	src/cli/doctor/balance.c \
@@ -65,6 +65,17 @@ libcli_a_SOURCES = \
 	src/cli/doctor/shares.h \
 	src/cli/doctor/snippet.c \
 	src/cli/doctor/snippet.h \
+	src/cli/doctor/virtual.c \
+	src/cli/drain/coverage.c \
+	src/cli/drain/coverage.h \
+	src/cli/drain/disruption.c \
+	src/cli/drain/disruption.h \
+	src/cli/drain/instance_port.c \
+	src/cli/drain/instance_port.h \
+	src/cli/drain/probation.c \
+	src/cli/drain/probation.h \
+	src/cli/events/stream.c \
+	src/cli/events/stream.h \
 	src/cli/export/catalog.c \
 	src/cli/export/catalog.h \
 	src/cli/export/export.c \
@@ -81,6 +92,8 @@ libcli_a_SOURCES = \
 	src/cli/export/output.h \
 	src/cli/export/static_records.c \
 	src/cli/export/static_records.h \
+	src/cli/import/registrar.c \
+	src/cli/import/registrar.h \
 	src/cli/input/endpoint.c \
 	src/cli/input/endpoint.h \
 	src/cli/input/host.c \
@@ -91,57 +104,31 @@ libcli_a_SOURCES = \
 	src/cli/input/service.h \
 	src/cli/input/suggest.c \
 	src/cli/input/suggest.h \
-	src/cli/instance_port.c \
-	src/cli/instance_port.h \
 	src/cli/json.c \
 	src/cli/json.h \
-	src/cli/keepalive.c \
-	src/cli/keepalive.h \
-	src/cli/loopback_check.c \
-	src/cli/loopback_check.h \
-	src/cli/connection.c \
-	src/cli/connection.h \
-	src/cli/coverage.c \
-	src/cli/coverage.h \
-	src/cli/disruption.c \
-	src/cli/disruption.h \
+	src/cli/list/owners.c \
+	src/cli/list/owners.h \
 	src/cli/overrides.c \
 	src/cli/overrides.h \
-	src/cli/owners.c \
-	src/cli/owners.h \
 	src/cli/packed.c \
 	src/cli/packed.h \
-	src/cli/probation.c \
-	src/cli/probation.h \
-	src/cli/rankings.c \
-	src/cli/rankings.h \
-	src/cli/registrar.c \
-	src/cli/registrar.h \
-	src/cli/registration.c \
-	src/cli/registration.h \
-	src/cli/signals.c \
-	src/cli/signals.h \
-	src/cli/status_summary.c \
-	src/cli/status_summary.h \
-	src/cli/stream.c \
-	src/cli/stream.h \
+	src/cli/queries/rankings.c \
+	src/cli/queries/rankings.h \
+	src/cli/register/keepalive.c \
+	src/cli/register/keepalive.h \
+	src/cli/register/loopback_check.c \
+	src/cli/register/loopback_check.h \
+	src/cli/register/registration.c \
+	src/cli/register/registration.h \
+	src/cli/status/cluster_status.c \
+	src/cli/status/cluster_status.h \
+	src/cli/status/status_summary.c \
+	src/cli/status/status_summary.h \
 	src/cli/token/create.c \
 	src/cli/token/file.c \
 	src/cli/token/file.h \
 	src/cli/token/remains.c \
-	src/cli/token/token.h \
-	src/cli/virtual/connections.c \
-	src/cli/virtual/connections.h \
-	src/cli/virtual/doctor.c \
-	src/cli/virtual/loader.c \
-	src/cli/virtual/loader.h \
-	src/cli/virtual/netfilter.c \
-	src/cli/virtual/netfilter.h \
-	src/cli/virtual/reach.c \
-	src/cli/virtual/reach.h \
-	src/cli/virtual/rules.c \
-	src/cli/virtual/table.c \
-	src/cli/virtual/table.h
+	src/cli/token/token.h
 # `rollcall` does not link libsys.a, which needs the event loop.
 libcli_a_SOURCES += src/platform/sys/sd_notify.c
 
@@ -165,6 +152,6 @@ embedded/snippet_files.c: src/base/embed $(snippet_files)
 
 bin_PROGRAMS += rollcall
 rollcall_SOURCES = src/cli/main.c
-CLI_LIBS = libcli.a $(CLIENT_LIBS)
+CLI_LIBS = libcli.a libvirtual.a $(CLIENT_LIBS)
 rollcall_LDADD = $(CLI_LIBS) libservicefile.a libaccess.a libregistry.a libspec.a libdns.a libbase_io.a libbase.a \
 	$(LDNS_LIBS) $(JANSSON_LIBS) $(OPENSSL_LIBS)

@@ -16,7 +16,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "cli/signals.h"
+#include "client/signals.h"
 #include "cli/cli.h"
 
 #define STATUS_NOT_FOUND 127 /* these exit codes follow the shell's conventions */

@@ -33,6 +33,8 @@ libclient_a_SOURCES = \
 	src/client/server_info.h \
 	src/client/settings.c \
 	src/client/settings.h \
+	src/client/signals.c \
+	src/client/signals.h \
 	src/client/spec_request.c \
 	src/client/spec_request.h \
 	src/client/token_file.c \

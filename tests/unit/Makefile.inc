@@ -32,6 +32,7 @@ include tests/unit/control/sync/Makefile.inc
 include tests/unit/api/http/Makefile.inc
 include tests/unit/daemon/Makefile.inc
 include tests/unit/client/Makefile.inc
+include tests/unit/virtual/Makefile.inc
 include tests/unit/cli/Makefile.inc
 include tests/unit/agent/Makefile.inc
 

@@ -21,9 +21,9 @@
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"
 #include "cli/overrides.h"
-#include "cli/registrar.h"
+#include "cli/import/registrar.h"
 #include "client/server_info.h"
-#include "cli/signals.h"
+#include "client/signals.h"
 #include "control/servicefile/file.h"
 
 #define REGISTRY_MEMBER "\"registry\": \""

@@ -13,7 +13,7 @@
 #include "cli/cmd/table.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
-#include "cli/cmd/config_file.h"
+#include "cli/config/config_file.h"
 #include "model/registry/setting/shared_config.h"
 #include "platform/config/shared.h"
 

@@ -1,5 +1,5 @@
 /* rollcall drain: removes an instance from DNS responses. With --wait, it first waits until the affected
- * services can spare it (cli/disruption.h), and afterwards until cached responses have expired. */
+ * services can spare it (cli/drain/disruption.h), and afterwards until cached responses have expired. */
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
@@ -10,11 +10,11 @@
 #include "base/minmax.h"
 #include "base/text/cstr.h"
 #include "cli/cmd/table.h"
-#include "cli/coverage.h"
-#include "cli/disruption.h"
+#include "cli/drain/coverage.h"
+#include "cli/drain/disruption.h"
 #include "cli/input/endpoint.h"
 #include "cli/input/instance.h"
-#include "cli/probation.h"
+#include "cli/drain/probation.h"
 #include "model/spec/spec.h"
 #include "client/machine.h"
 #include "client/own_address.h"

@@ -9,7 +9,7 @@
 #include "cli/input/service.h"
 #include "cli/overrides.h"
 #include "client/cmdline/screen.h"
-#include "cli/stream.h"
+#include "cli/events/stream.h"
 
 enum { KEY_COUNT = 1, KEY_FOLLOW, KEY_ALERTS };
 

@@ -5,7 +5,7 @@
 #include "base/buf.h"
 #include "cli/cmd/table.h"
 #include "cli/input/instance.h"
-#include "cli/owners.h"
+#include "cli/list/owners.h"
 #include "client/cmdline/screen.h"
 #include "model/spec/spec.h"
 

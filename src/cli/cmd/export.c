@@ -11,7 +11,7 @@
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"
 #include "cli/input/service.h"
-#include "cli/signals.h"
+#include "client/signals.h"
 
 #define DOMAIN_MAX          120 /* the same limit as in rollcalld */
 #define LABEL_LEN_MAX       63

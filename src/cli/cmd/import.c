@@ -5,9 +5,9 @@
 #include "cli/cmd/table.h"
 #include "cli/input/endpoint.h"
 #include "cli/json.h"
-#include "cli/loopback_check.h"
-#include "cli/registrar.h"
-#include "cli/registration.h"
+#include "cli/register/loopback_check.h"
+#include "cli/import/registrar.h"
+#include "cli/register/registration.h"
 
 /* Stands for this host's address in a dry run, which needs no server. No real instance has it (RFC 5737). */
 #define DRY_RUN_ADDRESS "192.0.2.255"

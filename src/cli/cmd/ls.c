@@ -11,7 +11,7 @@
 #include "cli/input/endpoint.h"
 #include "cli/input/service.h"
 #include "cli/json.h"
-#include "cli/owners.h"
+#include "cli/list/owners.h"
 #include "client/cmdline/screen.h"
 #include "model/registry/served.h"
 #include "model/spec/spec.h"

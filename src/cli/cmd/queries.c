@@ -13,9 +13,9 @@
 #include "base/xalloc.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
-#include "cli/rankings.h"
+#include "cli/queries/rankings.h"
 #include "client/cmdline/screen.h"
-#include "cli/signals.h"
+#include "client/signals.h"
 
 #define STREAM_POLL_MS   50 /* With the server's page size, this limits a stream to 5,000 lines per second and node. */
 #define TOP_POLL_MS      1000

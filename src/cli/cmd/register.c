@@ -6,8 +6,8 @@
 #include "base/buf.h"
 #include "base/text/number.h"
 #include "cli/cmd/table.h"
-#include "cli/keepalive.h"
-#include "cli/signals.h"
+#include "cli/register/keepalive.h"
+#include "client/signals.h"
 
 enum { KEY_KEEP = REGISTRATION_KEYS };
 

@@ -18,7 +18,7 @@
 #include "cli/export/catalog.h"
 #include "cli/json.h"
 #include "cli/overrides.h"
-#include "cli/registrar.h"
+#include "cli/import/registrar.h"
 #include "client/server_info.h"
 
 #define LISTED_MAX 20 /* skipped instances listed in text output; JSON output lists all */

@@ -6,10 +6,10 @@
 #include "base/buf.h"
 #include "base/text/ascii.h"
 #include "base/xalloc.h"
-#include "cli/cluster_status.h"
+#include "cli/status/cluster_status.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
-#include "cli/status_summary.h"
+#include "cli/status/status_summary.h"
 #include "client/cmdline/screen.h"
 
 struct status_printer {

@@ -10,7 +10,7 @@
 
 #include "base/minmax.h"
 #include "base/text/ascii.h"
-#include "cli/cluster_status.h"
+#include "cli/status/cluster_status.h"
 
 #define SERVERS_ADVICE                                                                                                 \
     "On each server, run: sudo systemctl start rollcalld || sudo journalctl -u rollcalld -n 20\n"                      \

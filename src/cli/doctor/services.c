@@ -4,8 +4,8 @@
 
 #include <string.h>
 
-#include "cli/owners.h"
-#include "cli/registration.h"
+#include "cli/list/owners.h"
+#include "cli/register/registration.h"
 #include "control/health/io/port_check.h"
 #include "model/spec/spec.h"
 

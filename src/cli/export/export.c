@@ -13,7 +13,7 @@
 #include "cli/export/catalog.h"
 #include "cli/export/output.h"
 #include "cli/json.h"
-#include "cli/signals.h"
+#include "client/signals.h"
 #include "client/cmdline/screen.h"
 #include "client/server_info.h"
 #include "platform/config/config.h"

@@ -10,7 +10,7 @@
 #include "base/err.h"
 #include "cli/cli.h"
 #include "cli/export/format.h"
-#include "cli/virtual/table.h"
+#include "virtual/table.h"
 
 #define EXPORT_MINIMUMS_MAX 64
 

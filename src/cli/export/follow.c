@@ -20,8 +20,8 @@
 #include "client/server_info.h"
 #include "cli/export/catalog.h"
 #include "cli/export/export.h"
-#include "cli/virtual/loader.h"
-#include "cli/signals.h"
+#include "virtual/loader.h"
+#include "client/signals.h"
 #include "platform/sys/sd_notify.h"
 
 #define REVISION_TEXT_MAX 32

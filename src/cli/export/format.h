@@ -57,7 +57,7 @@ struct format {
 };
 
 extern const struct format format_services, format_hosts, format_zone, format_prometheus, format_haproxy, format_nginx;
-extern const struct format format_nftables;       /* has no callbacks, because cli/virtual writes it */
+extern const struct format format_nftables;       /* has no callbacks, because src/virtual writes it */
 extern const struct format *const format_table[]; /* NULL-terminated */
 #define FORMAT_NAMES "services, hosts, zone, prometheus, haproxy, nginx or nftables"
 const struct format *format_find(const char *name); /* returns NULL for an unknown format */

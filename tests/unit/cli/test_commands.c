@@ -17,7 +17,7 @@
 #include "base/array.h"
 #include "base/xalloc.h"
 #include "cli/cli.h"
-#include "cli/signals.h"
+#include "client/signals.h"
 #include "model/registry/token/token.h"
 #include "tests/lib/c/capture.h"
 #include "tests/lib/fakes/client_network.h"

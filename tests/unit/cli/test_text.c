@@ -11,7 +11,7 @@
 #include "client/cmdline/args.h"
 #include "cli/input/endpoint.h"
 #include "cli/json.h"
-#include "cli/registration.h"
+#include "cli/register/registration.h"
 #include "client/cmdline/screen.h"
 
 /* ── Terminal output ── */

@@ -66,7 +66,7 @@ const count = (s, ...states) => states.reduce((n, state) => n + (s.states[state]
 /** @type {(s: Service) => boolean} */
 export const is_down = (s) => s.served === 0 || count(s, "passing", "warning") === 0 // critical instances may be served too
 
-// Keep it in step with cli/status_summary.c.
+// Keep it in step with cli/status/status_summary.c.
 /** @type {(s: Service) => "critical" | "warning" | "planned" | "passing"} */
 export function health(s) {
   const [worst_alert] = alerts_of(s.name)

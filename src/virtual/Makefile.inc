@@ -1,0 +1,13 @@
+noinst_LIBRARIES += libvirtual.a
+libvirtual_a_SOURCES = \
+	src/virtual/connections.c \
+	src/virtual/connections.h \
+	src/virtual/loader.c \
+	src/virtual/loader.h \
+	src/virtual/netfilter.c \
+	src/virtual/netfilter.h \
+	src/virtual/reach.c \
+	src/virtual/reach.h \
+	src/virtual/rules.c \
+	src/virtual/table.c \
+	src/virtual/table.h
