@@ -55,6 +55,7 @@ include src/nameserver/hostnames/Makefile.inc
 include src/nameserver/forward/Makefile.inc
 include src/control/core/Makefile.inc
 include src/nameserver/workers/Makefile.inc
+include src/control/alerts/Makefile.inc
 include src/control/notify/Makefile.inc
 include src/control/sync/Makefile.inc
 include src/api/explain/Makefile.inc
@@ -76,7 +77,7 @@ endif
 if WITH_HTTP
 http_io_libs = libhttp_io.a
 endif
-PURE_LIBS = libhttp.a libsync.a $(etcd_libs) libservicefile.a libresp.a libexplain.a librender.a libnotify.a libcore.a \
+PURE_LIBS = libhttp.a libsync.a $(etcd_libs) libservicefile.a libresp.a libexplain.a librender.a libnotify.a libalerts.a libcore.a \
 	libhealth.a libforward.a libhostnames.a libpublish.a libanswer.a libquerylog.a libstore.a libetcd.a libconfig.a libaccess.a \
 	libregistry.a libspec.a libdns.a libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS) $(OPENSSL_LIBS)
 IO_LIBS = $(http_io_libs) libsync_io.a $(etcd_io_libs) libservicefile_io.a libservicefile_watch.a libport_check.a \

@@ -14,7 +14,7 @@
 #include "cluster/io/module.h"
 #include "control/sync/io/consul_module.h"
 #include "control/sync/io/module.h"
-#include "control/notify/certificates.h"
+#include "control/alerts/certificates.h"
 #include "control/notify/notify.h"
 #include "control/servicefile/io/module.h"
 #include "control/store/metrics.h"

@@ -9,7 +9,7 @@
 
 #include "base/must.h"
 #include "base/text/cstr.h"
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 #include "dns/wire.h"
 #include "model/registry/backlog.h"
 #include "tests/lib/c/dns_fixture.h"

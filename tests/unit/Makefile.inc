@@ -23,6 +23,7 @@ include tests/unit/control/health/Makefile.inc
 include tests/unit/control/core/Makefile.inc
 include tests/unit/nameserver/workers/Makefile.inc
 include tests/unit/control/notify/Makefile.inc
+include tests/unit/control/alerts/Makefile.inc
 include tests/unit/api/explain/Makefile.inc
 include tests/unit/api/resp/Makefile.inc
 include tests/unit/cluster/Makefile.inc

@@ -24,7 +24,7 @@
 #include "base/text/cstr.h"
 #include "base/text/host_port.h"
 #include "base/xalloc.h"
-#include "control/notify/host_reports.h"
+#include "control/alerts/host_reports.h"
 #include "model/registry/host_name.h"
 #include "platform/sys/thread.h"
 

@@ -1,7 +1,7 @@
 /* Writes active alerts, silences and notifiers in API replies, as JSON or RESP. */
 #include "base/text/cstr.h"
-#include "control/notify/alert_json.h"
-#include "control/notify/alerts.h"
+#include "control/alerts/alert_json.h"
+#include "control/alerts/alerts.h"
 #include "control/notify/notify.h"
 #include "model/spec/author.h"
 #include "api/render/render.h"

@@ -4,7 +4,7 @@
 #include "api/render/render.h"
 #include "base/must.h"
 #include "base/text/cstr.h"
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 #include "model/registry/setting/value.h"
 
 /* Writes a list of tags that are separated by commas as an array. */

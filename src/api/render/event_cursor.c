@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/minmax.h"
-#include "control/notify/alert_json.h"
+#include "control/alerts/alert_json.h"
 #include "model/registry/setting/value.h"
 
 #define NUMBERS_PER_REVISION 2

@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "api/render/render.h"
-#include "control/notify/host_reports.h"
+#include "control/alerts/host_reports.h"
 #include "model/spec/skipped.h"
 
 struct host_listing {

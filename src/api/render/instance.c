@@ -4,7 +4,7 @@
 #include "model/registry/cluster/host.h"
 #include "model/registry/override/override.h"
 #include "api/render/render.h"
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 #include "nameserver/hostnames/instances.h"
 #include "model/spec/spec_text.h"
 

@@ -1,7 +1,7 @@
 /* Writes services, their routing by region and their virtual addresses in API replies, as JSON or RESP. */
 #include <stdlib.h>
 
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 #include "nameserver/publish/virtual.h"
 #include "api/render/render.h"
 

@@ -1,7 +1,7 @@
 /* HOSTINFO, with which an agent reports on its host, and HOSTS, which lists the reports. */
 #include "api/resp/command_private.h"
 #include "api/resp/resp_backend.h"
-#include "control/notify/host_reports.h"
+#include "control/alerts/host_reports.h"
 
 #define REPORT_ARGC 6 /* without the options */
 

@@ -11,7 +11,7 @@
 #include "base/text/nearest.h"
 #include "api/resp/command_private.h"
 #include "api/resp/listing.h"
-#include "control/notify/host_reports.h"
+#include "control/alerts/host_reports.h"
 #include "model/registry/backlog.h"
 
 /* ── REGISTER ── */

@@ -11,7 +11,7 @@
 #include "cli/input/service.h"
 #include "cli/packed.h"
 #include "client/cmdline/screen.h"
-#include "control/notify/host_reports.h"
+#include "control/alerts/host_reports.h"
 #include "platform/net/socket_address.h"
 
 /* The instances of a host. */

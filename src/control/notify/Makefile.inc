@@ -1,29 +1,11 @@
 noinst_LIBRARIES += libnotify.a
 libnotify_a_SOURCES = \
-	src/control/notify/alert_event.c \
-	src/control/notify/alert_event.h \
-	src/control/notify/alert_json.c \
-	src/control/notify/alert_json.h \
-	src/control/notify/alert_line.c \
-	src/control/notify/alert_line.h \
-	src/control/notify/alerts.c \
-	src/control/notify/alerts.h \
-	src/control/notify/allowance.c \
-	src/control/notify/allowance.h \
 	src/control/notify/announcement.c \
 	src/control/notify/announcement.h \
-	src/control/notify/certificates.c \
-	src/control/notify/certificates.h \
 	src/control/notify/compose.c \
 	src/control/notify/deferred.c \
 	src/control/notify/dismissal.c \
 	src/control/notify/formats.c \
-	src/control/notify/history.c \
-	src/control/notify/history.h \
-	src/control/notify/host_alert.c \
-	src/control/notify/host_reports.c \
-	src/control/notify/host_reports.h \
-	src/control/notify/judge.c \
 	src/control/notify/message.c \
 	src/control/notify/message.h \
 	src/control/notify/metrics.c \
@@ -31,18 +13,13 @@ libnotify_a_SOURCES = \
 	src/control/notify/notify.h \
 	src/control/notify/options.c \
 	src/control/notify/options.h \
-	src/control/notify/present.c \
 	src/control/notify/private.h \
-	src/control/notify/recent_events.c \
-	src/control/notify/recent_events.h \
-	src/control/notify/rules.h \
 	src/control/notify/senders.c \
 	src/control/notify/senders.h \
 	src/control/notify/silence.c \
 	src/control/notify/state.c \
 	src/control/notify/text.c \
-	src/control/notify/text.h \
-	src/control/notify/tracker.h
+	src/control/notify/text.h
 
 noinst_LIBRARIES += libnotify_io.a
 libnotify_io_a_SOURCES = \

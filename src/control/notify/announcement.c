@@ -4,9 +4,9 @@
 #include <string.h>
 
 #include "base/text/ascii.h"
-#include "control/notify/alert_line.h"
+#include "control/alerts/alert_line.h"
 #include "control/notify/private.h"
-#include "control/notify/tracker.h"
+#include "control/alerts/tracker.h"
 
 #define NOTIFIER_WORD  "notifier "
 #define DELEGATED_WORD "delegated "

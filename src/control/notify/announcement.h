@@ -10,7 +10,7 @@
 #ifndef CONTROL_NOTIFY_ANNOUNCEMENT_H
 #define CONTROL_NOTIFY_ANNOUNCEMENT_H
 
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 #include "control/notify/notify.h"
 
 #define ANNOUNCED_SUBJECT_SIZE 255

@@ -5,7 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "control/notify/alert_json.h"
+#include "control/alerts/alert_json.h"
 #include "control/notify/text.h"
 #include "model/spec/spec_text.h"
 

@@ -4,7 +4,7 @@
 #define CONTROL_NOTIFY_MESSAGE_H
 
 #include "base/buf.h"
-#include "control/notify/alert_event.h"
+#include "control/alerts/alert_event.h"
 
 #define NOTIFY_LISTED 50  /* maximum events listed in a message; the rest are only counted */
 #define NOTIFY_ALERTS 200 /* maximum events in an Alertmanager message; the rest go in the next one */

@@ -16,7 +16,7 @@
 #include "model/access/access.h"
 #include "base/metrics.h"
 #include "control/core/core.h"
-#include "control/notify/alert_event.h"
+#include "control/alerts/alert_event.h"
 #include "control/notify/message.h"
 #include "control/notify/options.h"
 

@@ -3,7 +3,7 @@
 #ifndef CONTROL_NOTIFY_PRIVATE_H
 #define CONTROL_NOTIFY_PRIVATE_H
 
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 #include "control/notify/notify.h"
 
 #define NEVER_MS       UINT64_MAX

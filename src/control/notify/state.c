@@ -3,7 +3,7 @@
  *
  *     all/notify/ops/00
  *                      3 0 1 3588300000000002 1797715814000000 1797715814000000 2 3 web a-1 http://:80/: HTTP 500
- *                      │ └ the event (control/notify/alert_line.h), with the alert's severity and start time
+ *                      │ └ the event (control/alerts/alert_line.h), with the alert's severity and start time
  *                      └ flags: 1 notified, 2 due; 0 while the grouping window is open.
  *                        The bits from 4 on are the mail recipients that have missed the alert.
  *
@@ -21,7 +21,7 @@
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
-#include "control/notify/alert_line.h"
+#include "control/alerts/alert_line.h"
 #include "control/notify/private.h"
 
 #define WRITE_MS 1000 /* pause after a save, for each of its values, unless a window closes or a message is delivered */

@@ -11,7 +11,7 @@
 #include "nameserver/querylog/querylog.h"
 #include "api/http/http.h"
 #include "api/http/waiters.h"
-#include "control/notify/alert_event.h"
+#include "control/alerts/alert_event.h"
 
 struct http_fixture {
     struct registry_options options;

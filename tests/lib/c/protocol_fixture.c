@@ -6,7 +6,7 @@
 
 #include "base/must.h"
 #include "api/resp/listing.h"
-#include "control/notify/host_reports.h"
+#include "control/alerts/host_reports.h"
 #include "nameserver/publish/publish.h"
 
 #define STEP_MS        100

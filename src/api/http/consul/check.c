@@ -2,7 +2,7 @@
  * excluding an instance from DNS (draining, flap suppression, lease expiry) therefore appears as an extra critical
  * check, and the failing check of an instance that is still served appears as passing. */
 #include "api/http/consul/consul.h"
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 
 #include <stdio.h>
 

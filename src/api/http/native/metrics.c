@@ -8,7 +8,7 @@
 #include "base/hash.h"
 #include "base/text/cstr.h"
 #include "control/notify/announcement.h"
-#include "control/notify/host_reports.h"
+#include "control/alerts/host_reports.h"
 #include "control/notify/text.h"
 
 #define LABELLED_MAX      1000 /* services with their own series, and likewise alerts */

@@ -20,7 +20,7 @@
 #include "base/log.h"
 #include "base/xalloc.h"
 #include "platform/config/shared.h"
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 #include "control/notify/announcement.h"
 #include "platform/sys/random.h"
 #include "platform/sys/secret.h"

@@ -8,9 +8,9 @@
 #define CONTROL_NOTIFY_IO_MODULE_H
 
 #include "control/core/core.h"
-#include "control/notify/certificates.h"
-#include "control/notify/history.h"
-#include "control/notify/host_reports.h"
+#include "control/alerts/certificates.h"
+#include "control/alerts/history.h"
+#include "control/alerts/host_reports.h"
 #include "control/notify/io/notifiers.h"
 #include "control/notify/notify.h"
 #include "control/notify/senders.h"

@@ -76,7 +76,7 @@ def test_attributes_are_described(api):
 def test_rare_members_are_described(api):
     """Some members appear only in states that the requests below do not reach, so this reads the sources."""
     patterns = ("api/render/*.c", "api/http/native/*.c", "api/http/consul/*.c", "api/explain/*.c",
-                "nameserver/querylog/*.c", "control/notify/alert_json.c", "model/registry/override/format.c")
+                "nameserver/querylog/*.c", "control/alerts/alert_json.c", "model/registry/override/format.c")
     text = "".join(pathlib.Path(path).read_text() for p in patterns for path in glob.glob(source_path("src", p)))
     written = set(re.findall(r'\b(?:writer|json)_(?:text|number|u?int|bool|null|open\w*)\(&?[\w>-]+, "([a-zA-Z]\w*)"',
                              text))

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "api/explain/explain.h"
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 #include "platform/config/config.h"
 #include "tests/unit/control/notify/notify_fixture.h"
 

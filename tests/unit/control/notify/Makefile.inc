@@ -1,26 +1,19 @@
 unit_tests += \
-	tests/unit/control/notify/test_alert_event \
-	tests/unit/control/notify/test_history \
-	tests/unit/control/notify/test_host_reports \
 	tests/unit/control/notify/test_notifier \
 	tests/unit/control/notify/test_notify \
 	tests/unit/control/notify/test_options \
 	tests/unit/control/notify/test_requests \
-	tests/unit/control/notify/test_rules \
 	tests/unit/control/notify/test_state \
 	tests/unit/control/notify/test_text
 slow_tests += tests/unit/control/notify/test_shares$(EXEEXT)
 
 notify_fixture = tests/unit/control/notify/notify_fixture.c tests/unit/control/notify/notify_fixture.h $(dns_fixture)
 
-tests_unit_control_notify_test_alert_event_SOURCES = tests/unit/control/notify/test_alert_event.c $(notify_fixture)
-tests_unit_control_notify_test_host_reports_SOURCES = tests/unit/control/notify/test_host_reports.c $(notify_fixture)
 tests_unit_control_notify_test_notifier_SOURCES = tests/unit/control/notify/test_notifier.c $(heap)
 tests_unit_control_notify_test_notifier_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_control_notify_test_notifier_LDFLAGS = $(WRAP_HEAP)
 tests_unit_control_notify_test_notify_SOURCES = tests/unit/control/notify/test_notify.c $(notify_fixture)
 tests_unit_control_notify_test_requests_SOURCES = tests/unit/control/notify/test_requests.c $(notify_fixture)
-tests_unit_control_notify_test_rules_SOURCES = tests/unit/control/notify/test_rules.c $(notify_fixture)
 tests_unit_control_notify_test_shares_SOURCES = tests/unit/control/notify/test_shares.c $(notify_fixture)
 tests_unit_control_notify_test_state_SOURCES = tests/unit/control/notify/test_state.c $(notify_fixture)
 tests_unit_control_notify_test_options_SOURCES = tests/unit/control/notify/test_options.c $(config_fixture)

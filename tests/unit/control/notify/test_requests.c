@@ -10,7 +10,7 @@
 #include <jansson.h>
 
 #include "api/render/render.h"
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 #include "tests/unit/control/notify/notify_fixture.h"
 
 #define MINUTE 60000

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 #include "tests/unit/control/notify/notify_fixture.h"
 
 #define MINUTE       60000

@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 #include "control/notify/announcement.h"
 #include "tests/unit/control/notify/notify_fixture.h"
 

@@ -18,7 +18,7 @@
 #include "base/minmax.h"
 #include "base/must.h"
 #include "base/text/cstr.h"
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 #include "control/sync/io/consul_module.h"
 #include "platform/config/digest.h"
 #include "tests/lib/c/dns_fixture.h"

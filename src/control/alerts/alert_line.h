@@ -9,11 +9,11 @@
  * the KEEPER if the client was silent.
  *
  *     lost a-1 10.0.0.5 80 remote:app1 */
-#ifndef CONTROL_NOTIFY_ALERT_LINE_H
-#define CONTROL_NOTIFY_ALERT_LINE_H
+#ifndef CONTROL_ALERTS_ALERT_LINE_H
+#define CONTROL_ALERTS_ALERT_LINE_H
 
 #include "base/buf.h"
-#include "control/notify/alert_event.h"
+#include "control/alerts/alert_event.h"
 
 #define ALERT_LINE_MAX 1024
 

@@ -1,9 +1,9 @@
 /* The latest alert events in memory, in ascending order of their numbers. When the capacity is reached, the token with
- * the most events loses its oldest one. control/notify/history.h saves them. Private to control/notify. */
-#ifndef CONTROL_NOTIFY_RECENT_EVENTS_H
-#define CONTROL_NOTIFY_RECENT_EVENTS_H
+ * the most events loses its oldest one. control/alerts/history.h saves them. Private to control/notify. */
+#ifndef CONTROL_ALERTS_RECENT_EVENTS_H
+#define CONTROL_ALERTS_RECENT_EVENTS_H
 
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 
 struct recent_events {
     struct alert_record **records; /* counted references, oldest first */

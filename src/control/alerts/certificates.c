@@ -1,4 +1,4 @@
-#include "control/notify/certificates.h"
+#include "control/alerts/certificates.h"
 
 #include <inttypes.h>
 #include <stdio.h>

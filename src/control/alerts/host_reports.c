@@ -6,7 +6,7 @@
  *
  * The last two fields may be absent. The list of skipped containers follows that line.
  * It names no node, and no time of hearing until the host falls silent, so a repetition does not change it. */
-#include "control/notify/host_reports.h"
+#include "control/alerts/host_reports.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,7 +18,7 @@
 #include "base/minmax.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
-#include "control/notify/tracker.h"
+#include "control/alerts/tracker.h"
 #include "model/registry/host_name.h"
 #include "model/registry/kv.h"
 #include "model/registry/override/override.h"

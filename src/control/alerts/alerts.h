@@ -1,13 +1,13 @@
 /* The table of active and recently resolved alerts, with one entry per instance, service or server component.
  * alert_event.c fills it, and notify.c tracks each notifier's delivery state in it. Control thread only. */
-#ifndef CONTROL_NOTIFY_ALERTS_H
-#define CONTROL_NOTIFY_ALERTS_H
+#ifndef CONTROL_ALERTS_ALERTS_H
+#define CONTROL_ALERTS_ALERTS_H
 
 #include "model/access/access.h"
 #include "base/fair.h"
 #include "base/list.h"
 #include "base/map.h"
-#include "control/notify/alert_event.h"
+#include "control/alerts/alert_event.h"
 
 struct client_host;
 

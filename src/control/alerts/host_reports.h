@@ -6,11 +6,11 @@
  *                         key-value state, which the nodes share
  *
  * Control thread only; performs no I/O and reads no clock. */
-#ifndef CONTROL_NOTIFY_HOST_REPORTS_H
-#define CONTROL_NOTIFY_HOST_REPORTS_H
+#ifndef CONTROL_ALERTS_HOST_REPORTS_H
+#define CONTROL_ALERTS_HOST_REPORTS_H
 
 #include "base/clock.h"
-#include "control/notify/alert_event.h"
+#include "control/alerts/alert_event.h"
 #include "dns/host_lookup.h"
 
 #define HOST_REPORT_KEY         "all/host/" /* + HOST/HOLDER */

@@ -2,12 +2,12 @@
  *
  * In a round of checks, every module reports its certificates again. One that no module reports is no longer in use.
  * Control thread only; performs no I/O and reads no clock. */
-#ifndef CONTROL_NOTIFY_CERTIFICATES_H
-#define CONTROL_NOTIFY_CERTIFICATES_H
+#ifndef CONTROL_ALERTS_CERTIFICATES_H
+#define CONTROL_ALERTS_CERTIFICATES_H
 
 #include "base/metrics.h"
 #include "platform/config/config.h"
-#include "control/notify/alert_event.h"
+#include "control/alerts/alert_event.h"
 
 #define CERTIFICATES_MAX     (CONFIG_LIST_MAX + 8) /* one for each etcd endpoint, and those of this server */
 #define CERTIFICATE_NAME_MAX 128

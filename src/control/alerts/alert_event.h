@@ -1,10 +1,10 @@
 /* Derives alert events from registry changes: an instance fails or recovers, a service has no healthy instance, or the
  * server itself is degraded. Recent events are kept as history for `rollcall events`.
  *
- * A failure raises an alert (control/notify/alerts.h), and the event that resolves the alert carries its start time.
+ * A failure raises an alert (control/alerts/alerts.h), and the event that resolves the alert carries its start time.
  * Deregistering, draining and restarting are not failures. Control thread only; performs no I/O and reads no clock. */
-#ifndef CONTROL_NOTIFY_ALERT_EVENT_H
-#define CONTROL_NOTIFY_ALERT_EVENT_H
+#ifndef CONTROL_ALERTS_ALERT_EVENT_H
+#define CONTROL_ALERTS_ALERT_EVENT_H
 
 #include <stdbool.h>
 #include <stddef.h>

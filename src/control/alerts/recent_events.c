@@ -1,6 +1,6 @@
 /* Keeps the latest alert events in a bounded array, for `rollcall events`. The array has one spare entry, because a
  * record is appended before room is made for it. */
-#include "control/notify/recent_events.h"
+#include "control/alerts/recent_events.h"
 
 #include <stdlib.h>
 #include <string.h>

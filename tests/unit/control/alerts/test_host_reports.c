@@ -8,8 +8,8 @@
 
 #include <cmocka.h>
 
-#include "control/notify/alerts.h"
-#include "control/notify/host_reports.h"
+#include "control/alerts/alerts.h"
+#include "control/alerts/host_reports.h"
 #include "tests/unit/control/notify/notify_fixture.h"
 
 #define FLEET    2000

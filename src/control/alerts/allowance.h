@@ -1,7 +1,7 @@
 /* Tracks the grace periods (allowances) that delay alerts, such as that for a new instance to become healthy. Times are
  * on the wall clock. Control thread only. */
-#ifndef CONTROL_NOTIFY_ALLOWANCE_H
-#define CONTROL_NOTIFY_ALLOWANCE_H
+#ifndef CONTROL_ALERTS_ALLOWANCE_H
+#define CONTROL_ALERTS_ALLOWANCE_H
 
 #include "model/registry/instance.h"
 

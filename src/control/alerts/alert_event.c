@@ -1,6 +1,6 @@
 /* Records raised and resolved alerts in the alert table and the event history, and restores and verifies saved alerts.
  * judge.c decides them. */
-#include "control/notify/alert_event.h"
+#include "control/alerts/alert_event.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -9,7 +9,7 @@
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "control/notify/options.h"
-#include "control/notify/tracker.h"
+#include "control/alerts/tracker.h"
 
 const char *alert_kind_name(enum alert_kind k)
 {

@@ -1,11 +1,11 @@
 /* Saves the history of alert events in the store, and loads it. The current chunk is rewritten at most once per second
  * when there are new events. Loading skips invalid lines, such as hand-edited ones. */
-#include "control/notify/history.h"
+#include "control/alerts/history.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "control/notify/alert_line.h"
+#include "control/alerts/alert_line.h"
 
 #define WRITE_MS 1000
 

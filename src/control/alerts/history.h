@@ -1,15 +1,15 @@
 /* Saves the alert event history in the store's key-value state so that it survives a restart. In a cluster, the leader
  * writes the history and a starting node loads it.
  *
- *     history/0000000007     one event per line, oldest first; see control/notify/alert_line.h
+ *     history/0000000007     one event per line, oldest first; see control/alerts/alert_line.h
  *     history/0000000008     grows to HISTORY_CHUNK bytes, then a new chunk starts; HISTORY_CHUNKS are retained
  *
  * Control thread only; performs no I/O and reads no clock. */
-#ifndef CONTROL_NOTIFY_HISTORY_H
-#define CONTROL_NOTIFY_HISTORY_H
+#ifndef CONTROL_ALERTS_HISTORY_H
+#define CONTROL_ALERTS_HISTORY_H
 
 #include "control/core/core.h"
-#include "control/notify/alert_event.h"
+#include "control/alerts/alert_event.h"
 
 #define HISTORY_KEY    "history/" /* the prefix of the saved keys */
 #define HISTORY_CHUNK  16384

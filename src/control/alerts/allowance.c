@@ -1,4 +1,4 @@
-#include "control/notify/allowance.h"
+#include "control/alerts/allowance.h"
 
 #include <stdlib.h>
 #include <string.h>

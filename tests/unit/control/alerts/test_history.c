@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "control/notify/history.h"
+#include "control/alerts/history.h"
 #include "model/registry/kv.h"
 
 #define CAP 2000

@@ -1,7 +1,7 @@
 /* Decides what is wrong with a service, from its present state alone. Instance IDs play no part, because containers and
  * rebuilt hosts get new ones all the time. docs/design/notify.md gives the reasons. */
-#ifndef CONTROL_NOTIFY_RULES_H
-#define CONTROL_NOTIFY_RULES_H
+#ifndef CONTROL_ALERTS_RULES_H
+#define CONTROL_ALERTS_RULES_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -1,5 +1,5 @@
 /* Writes the fields of an alert event for clients and external programs. */
-#include "control/notify/alert_json.h"
+#include "control/alerts/alert_json.h"
 
 void alert_event_write(struct writer *w, const struct alert_event *event)
 {

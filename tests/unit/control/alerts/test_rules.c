@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 #include "tests/unit/control/notify/notify_fixture.h"
 
 #define SECOND 1000

@@ -1,4 +1,4 @@
-"""Every node agrees on what is wrong now. tests/unit/control/notify/test_rules.c has the rules themselves."""
+"""Every node agrees on what is wrong now. tests/unit/control/alerts/test_rules.c has the rules themselves."""
 
 import json
 import socket

@@ -6,7 +6,7 @@
  *
  * If the table is full, the token with the most alerts gives one up: an evictable one, or else an active alert of one
  * of its larger services, which messages then only count. */
-#include "control/notify/alerts.h"
+#include "control/alerts/alerts.h"
 
 #include <ctype.h>
 #include <stdio.h>

@@ -4,7 +4,7 @@
  * whole host is silent, those are merged into the host's alert, which lasts until the last of them has ended. */
 #include <stdio.h>
 
-#include "control/notify/tracker.h"
+#include "control/alerts/tracker.h"
 #include "model/registry/host_name.h"
 
 #define HOST_SUBJECT_SIZE (sizeof(CONDITION_HOST) + KEEPER_MAX)

@@ -6,7 +6,7 @@
 #include "base/backoff.h"
 #include "base/xalloc.h"
 #include "control/notify/text.h"
-#include "control/notify/tracker.h"
+#include "control/alerts/tracker.h"
 #include "model/registry/host.h"
 #include "model/spec/attribute.h"
 

@@ -1,7 +1,7 @@
 /* Keeps the alerts in line with the present state of the registry.
  *
  * A change, the end of a start allowance and the verification of a saved alert all take the same steps. They update the
- * alert of the instance, and then judge its service: its shortages, and whether it is down (control/notify/rules.h). An
+ * alert of the instance, and then judge its service: its shortages, and whether it is down (control/alerts/rules.h). An
  * update that leaves an alert as it was produces no event. */
 #include <inttypes.h>
 #include <stdio.h>
@@ -12,9 +12,9 @@
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
-#include "control/notify/rules.h"
+#include "control/alerts/rules.h"
 #include "control/notify/text.h"
-#include "control/notify/tracker.h"
+#include "control/alerts/tracker.h"
 #include "model/spec/attribute.h"
 
 #define REASON_MAX          (CHECKS_REASON_MAX + SOURCE_MAX) /* holds check output or the description of a crash */

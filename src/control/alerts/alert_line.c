@@ -1,6 +1,6 @@
 /* Formats and parses the lines in which alert events are saved. Saved lines may have been edited by hand, so they are
  * parsed as untrusted input. */
-#include "control/notify/alert_line.h"
+#include "control/alerts/alert_line.h"
 
 #include <inttypes.h>
 #include <stdio.h>

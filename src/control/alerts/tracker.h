@@ -1,10 +1,10 @@
 /* Internal interface between alert_event.c, which records alerts, and judge.c, which decides them. */
-#ifndef CONTROL_NOTIFY_TRACKER_H
-#define CONTROL_NOTIFY_TRACKER_H
+#ifndef CONTROL_ALERTS_TRACKER_H
+#define CONTROL_ALERTS_TRACKER_H
 
-#include "control/notify/alerts.h"
-#include "control/notify/allowance.h"
-#include "control/notify/recent_events.h"
+#include "control/alerts/alerts.h"
+#include "control/alerts/allowance.h"
+#include "control/alerts/recent_events.h"
 
 struct alert_tracker {
     const struct registry *registry;
