@@ -18,6 +18,8 @@ libalerts_a_SOURCES = \
 	src/control/alerts/host_reports.c \
 	src/control/alerts/host_reports.h \
 	src/control/alerts/judge.c \
+	src/control/alerts/phrases.c \
+	src/control/alerts/phrases.h \
 	src/control/alerts/present.c \
 	src/control/alerts/recent_events.c \
 	src/control/alerts/recent_events.h \

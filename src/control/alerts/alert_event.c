@@ -8,17 +8,20 @@
 #include "base/minmax.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
-#include "control/notify/options.h"
 #include "control/alerts/tracker.h"
+
+const char *const alert_kind_words[] = {"critical",   "expired",  "flapping", "passing", "removed",  "service_down",
+                                        "service_up", "degraded", "restored", "crashed", "shortage", NULL};
+const char *const alert_severity_words[] = {"info", "warning", "critical", NULL};
 
 const char *alert_kind_name(enum alert_kind k)
 {
-    return config_event_words[k];
+    return alert_kind_words[k];
 }
 
 const char *alert_severity_name(enum alert_severity s)
 {
-    return config_severity_words[s];
+    return alert_severity_words[s];
 }
 
 bool alert_kind_is_failure(enum alert_kind k)

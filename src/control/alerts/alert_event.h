@@ -41,6 +41,9 @@ static inline bool alert_kind_is_loss(enum alert_kind k)
 enum alert_severity { SEVERITY_INFO, SEVERITY_WARNING, SEVERITY_CRITICAL };
 const char *alert_severity_name(enum alert_severity s); /* returns "info", "warning" or "critical" */
 
+/* The same names as NULL-terminated lists, in the order of the enums. */
+extern const char *const alert_kind_words[], *const alert_severity_words[];
+
 /* The subjects of shortages. Unlike an instance ID, they contain a space. */
 #define SHORTAGE_OF_INSTANCES "instance count"
 #define SHORTAGE_OF_TAG       "tag "                                   /* followed by the tag */

@@ -13,7 +13,7 @@
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "control/alerts/rules.h"
-#include "control/notify/text.h"
+#include "control/alerts/phrases.h"
 #include "control/alerts/tracker.h"
 #include "model/spec/attribute.h"
 
@@ -417,7 +417,7 @@ static enum alert_kind reach_verdict(struct alert_tracker *tracker, const struct
 static void describe_failure(struct instance_spec *spec, const char *reason, char out[REASON_MAX])
 {
     const struct alert_event failure = {.kind = ALERT_CRITICAL, .subject = spec->id, .spec = spec, .reason = reason};
-    notify_describe(&failure, out, REASON_MAX);
+    alert_describe(&failure, out, REASON_MAX);
 }
 
 /* Returns the latest event in one of a group's lists of alerts, or NULL. */
@@ -458,11 +458,11 @@ static const char *outage_reason(const struct alert_group *group, const struct o
     const struct alert_event *shortage = group != NULL ? latest_in(&group->shortages) : NULL;
     const struct instance *critical = first_critical(o->service);
     if (failure != NULL)
-        notify_describe(failure, out, REASON_MAX);
+        alert_describe(failure, out, REASON_MAX);
     else if (critical != NULL) /* It has no alert: it is a last resort, or in its start allowance. */
         describe_failure(critical->spec, checks_reason(critical->checks, output), out);
     else if (shortage != NULL)
-        notify_describe(shortage, out, REASON_MAX);
+        alert_describe(shortage, out, REASON_MAX);
     else
         return "no instance has become healthy";
     return out;

@@ -5,7 +5,7 @@
 
 #include "base/backoff.h"
 #include "base/xalloc.h"
-#include "control/notify/text.h"
+#include "control/alerts/phrases.h"
 #include "control/alerts/tracker.h"
 #include "model/registry/host.h"
 #include "model/spec/attribute.h"
@@ -66,7 +66,7 @@ static void write_outage(const struct service *s, const struct alert *alert, str
     }
 
     if (failure.reason != NULL)
-        notify_describe(&failure, text, sizeof(text));
+        alert_describe(&failure, text, sizeof(text));
     buf_puts(out, failure.reason != NULL ? text : alert->newest->event.reason);
 }
 

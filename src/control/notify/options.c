@@ -11,16 +11,13 @@
 #include "base/text/number.h"
 #include "base/text/typed.h"
 #include "base/xalloc.h"
+#include "control/alerts/alert_event.h"
 #include "platform/config/option.h"
 
 #define AT(field)      .offset = offsetof(struct config_notify, field)
 #define LIST_AT(field) AT(field), .count_offset = offsetof(struct config_notify, n_##field)
 /* Characters allowed in a URL (RFC 3986). */
 #define URL_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~:/?#[]@!$&'()*+,;=%"
-
-const char *const config_event_words[] = {"critical",   "expired",  "flapping", "passing", "removed",  "service_down",
-                                          "service_up", "degraded", "restored", "crashed", "shortage", NULL};
-const char *const config_severity_words[] = {"info", "warning", "critical", NULL};
 
 /* ── keyword lists, stored as bitmasks; an empty list selects all ── */
 
@@ -381,7 +378,7 @@ static const struct option options[] = {
     {"notify", "tags", &option_patterns, LIST_AT(tags), .value = "", .max = INSTANCE_ID_MAX, .sharing = OPTION_SHARED,
      .help = "Restricts this notifier to instances that have one of these tags, and to services that have such an "
              "instance. If empty, alerts are not filtered by tag."},
-    {"notify", "events", &option_words, AT(events), .value = "", .words = config_event_words, .sharing = OPTION_SHARED,
+    {"notify", "events", &option_words, AT(events), .value = "", .words = alert_kind_words, .sharing = OPTION_SHARED,
      .help = "Events that this notifier receives: critical (an instance failed its health checks), expired (its lease "
              "expired), crashed (its container or its program under `rollcall run` crashed), "
              "flapping (it is suppressed because its health changes too often), passing (it recovered), "
@@ -391,7 +388,7 @@ static const struct option options[] = {
              "with its store, etcd, a node or a certificate, or a host is silent) and restored (that problem or a "
              "shortage is resolved). If empty, all events are sent. A recovery is sent "
              "only to notifiers that received the original alert."},
-    {"notify", "severity", &option_choice, AT(severity), .value = "info", .words = config_severity_words,
+    {"notify", "severity", &option_choice, AT(severity), .value = "info", .words = alert_severity_words,
      .sharing = OPTION_SHARED,
      .help =
          "Minimum severity of the alerts that this notifier receives. An alert is critical if a service has no healthy "

@@ -53,9 +53,6 @@ static inline bool is_robot(const struct config_notify *c)
     return c->format >= CONFIG_FORMAT_DINGTALK;
 }
 
-/* NULL-terminated lists of option values, in the order of enum alert_kind and enum alert_severity. */
-extern const char *const config_event_words[], *const config_severity_words[];
-
 extern const struct option_type option_url; /* An HTTP or HTTPS URL without credentials. */
 extern const struct config_section notify_section;
 

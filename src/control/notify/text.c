@@ -15,75 +15,13 @@
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/utf8.h"
-#include "model/spec/attribute.h"
+#include "control/alerts/phrases.h"
 
 #define LINE_MAX_BYTES 900 /* leaves room for the header within syslog's 1024 bytes (RFC 3164) */
 #define US_PER_MS      1000
 #define AGE_MS         60000 /* the age of a failure is shown only from this age on */
 #define NAMES_MAX      26    /* maximum length of a list of service names in the summary */
 #define WORD_MAX       16    /* A longer word in the summary is a name. */
-
-/* The wording for each event kind, in the order in which the summary lists them. */
-static const struct phrase {
-    enum alert_kind kind;
-    const char *one;      /* summary of a single event: "web: web-1 critical" */
-    const char *many;     /* summary of several events: "web: 12 instances critical" */
-    const char *sentence; /* wording in the message body, after "web: web-1 at 10.0.0.5:8080" */
-} phrases[] = {
-    {ALERT_SERVICE_DOWN, "down", "down", "is down"},
-    {ALERT_SHORTAGE, "missing", "shortages", "is missing"},
-    {ALERT_CRITICAL, "critical", "instances critical", "has failed"},
-    {ALERT_CRASHED, "crashed", "instances crashed", "has crashed"},
-    {ALERT_EXPIRED, "lease expired", "leases expired", "has not renewed its lease"},
-    {ALERT_FLAPPING, "flapping", "instances flapping", "is flapping and temporarily excluded from DNS"},
-    {ALERT_DEGRADED, "degraded", "server components degraded", "is degraded"},
-    {ALERT_SERVICE_UP, "up again", "up again", "is up again"},
-    {ALERT_PASSING, "passing again", "instances passing again", "is passing again"},
-    {ALERT_REMOVED, "removed", "removed", "was removed while unhealthy"},
-    {ALERT_RESTORED, "recovered", "recovered", "has recovered"},
-};
-#define N_PHRASES ARRAY_LEN(phrases)
-
-static const struct phrase *phrase_of(const struct alert_event *event)
-{
-    static const struct phrase too_few = {ALERT_SHORTAGE, "too low", "shortages", "is too low"};
-    static const struct phrase gone = {ALERT_REMOVED, "removed", "removed", "is gone, and no longer monitored"};
-    static const struct phrase silent = {ALERT_DEGRADED, "silent", "hosts silent", "is silent"};
-    if (alert_event_is_silent_host(event))
-        return &silent;
-    if (event->kind == ALERT_REMOVED && event->service == NULL)
-        return &gone;
-    if (event->kind == ALERT_SHORTAGE && strcmp(cstr_or_empty(event->subject), SHORTAGE_OF_INSTANCES) == 0)
-        return &too_few;
-    size_t i = 0;
-    while (phrases[i].kind != event->kind)
-        i++;
-    return &phrases[i];
-}
-
-/* Returns the subject as a reader knows it. For a container, that is "container web1 on app1" and not its ID. */
-static const char *subject_name(const struct alert_event *event)
-{
-    const char *source = event->spec != NULL ? attribute_text(event->spec, ATTRIBUTE_SOURCE) : NULL;
-    if (source != NULL && ascii_has_prefix(source, SOURCE_CONTAINER))
-        return source;
-    return event->subject;
-}
-
-/* Returns false if the event's reason is empty, or only names its subject again. */
-static bool has_telling_reason(const struct alert_event *event)
-{
-    return event->reason[0] != '\0' && strcmp(event->reason, cstr_or_empty(subject_name(event))) != 0;
-}
-
-void notify_describe(const struct alert_event *event, char *out, size_t cap)
-{
-    const char *sentence = phrase_of(event)->sentence;
-    if (has_telling_reason(event))
-        snprintf(out, cap, "%s %s: %s", subject_name(event), sentence, event->reason);
-    else
-        snprintf(out, cap, "%s %s", subject_name(event), sentence);
-}
 
 /* ── summary ── */
 
@@ -161,12 +99,12 @@ static bool is_redundant(const struct notify_message *m, enum alert_kind kind)
 }
 
 /* Appends the summary of all events of one kind, such as "web-1 critical" or "3 of 5 instances critical". */
-static void add_phrase(struct line *l, const struct notify_message *m, const struct phrase *p)
+static void add_phrase(struct line *l, const struct notify_message *m, const struct alert_phrase *p)
 {
     const struct alert_event *first = first_of(m, p->kind);
     uint32_t n = count_of(m, p->kind);
     if (n == 1 && first != NULL && first->subject != NULL) {
-        add(l, "%s %s", subject_name(first), phrase_of(first)->one);
+        add(l, "%s %s", alert_subject_name(first), alert_phrase_of(first)->one);
         return;
     }
     if (p->kind == ALERT_DEGRADED && first != NULL) {
@@ -230,11 +168,11 @@ static void add_services(struct line *l, const struct notify_message *m)
 static void add_phrases(struct line *l, const struct notify_message *m)
 {
     const char *before = m->is_repeat ? "still " : "";
-    for (size_t i = 0; i < N_PHRASES; i++) {
-        if (count_of(m, phrases[i].kind) == 0 || is_redundant(m, phrases[i].kind))
+    for (size_t i = 0; i < ALERT_KINDS; i++) {
+        if (count_of(m, alert_phrases[i].kind) == 0 || is_redundant(m, alert_phrases[i].kind))
             continue;
         add(l, "%s", before);
-        add_phrase(l, m, &phrases[i]);
+        add_phrase(l, m, &alert_phrases[i]);
         before = ", ";
     }
 }
@@ -315,7 +253,7 @@ static void put_subject(struct buf *out, const struct alert_event *event)
     put_sanitized(out, event->service != NULL ? event->service : "registry");
     if (event->subject != NULL) {
         buf_puts(out, ": ");
-        put_sanitized(out, subject_name(event));
+        put_sanitized(out, alert_subject_name(event));
     }
     const struct instance_spec *spec = event->spec;
     if (spec == NULL)
@@ -330,7 +268,7 @@ static void put_subject(struct buf *out, const struct alert_event *event)
 
 static void put_reason(struct buf *out, const struct alert_event *event)
 {
-    if (has_telling_reason(event)) {
+    if (alert_has_telling_reason(event)) {
         buf_puts(out, ": ");
         put_sanitized(out, event->reason);
     }
@@ -343,7 +281,7 @@ static void put_event(struct buf *out, const struct alert_event *event, uint64_t
     char time[CLOCK_TEXT_MAX], text[DURATION_TEXT_MAX];
     buf_printf(out, "%s  ", clock_format(event->wall_us, CLOCK_SHORT, time));
     put_subject(out, event);
-    buf_printf(out, " %s", phrase_of(event)->sentence);
+    buf_printf(out, " %s", alert_phrase_of(event)->sentence);
     uint64_t age_ms = 0;
     if (now_us > event->wall_us)
         age_ms = (now_us - event->wall_us) / US_PER_MS;
@@ -422,7 +360,7 @@ void notify_line(const struct notify_message *m, struct buf *out)
         size_t before = out->len;
         buf_puts(out, "; ");
         put_subject(out, &m->events[i]);
-        buf_printf(out, " %s", phrase_of(&m->events[i])->sentence);
+        buf_printf(out, " %s", alert_phrase_of(&m->events[i])->sentence);
         put_reason(out, &m->events[i]);
         if (out->len > LINE_MAX_BYTES) {
             out->len = before;

@@ -12,8 +12,6 @@
 
 /* Writes a one-line ASCII summary, such as "web: 3 of 5 instances critical". Returns `out`. */
 char *notify_summary(const struct notify_message *m, char out[NOTIFY_SUMMARY_MAX]);
-/* Writes what has happened to the event's subject, which must not be NULL: "web-1 has failed: ttl 1m: disk full". */
-void notify_describe(const struct alert_event *event, char *out, size_t cap);
 /* Appends the human-readable message as newline-terminated lines. Lists at most `max` events and `max` services. */
 void notify_text(const struct notify_message *m, size_t max, struct buf *out);
 /* Appends the summary and as many events as fit in one syslog line, without a newline. */

@@ -9,7 +9,7 @@
 #include "base/text/cstr.h"
 #include "control/notify/announcement.h"
 #include "control/alerts/host_reports.h"
-#include "control/notify/text.h"
+#include "control/alerts/phrases.h"
 
 #define LABELLED_MAX      1000 /* services with their own series, and likewise alerts */
 #define TOKEN_SLOTS       1024 /* Token names are hashed to this many counters. */
@@ -170,7 +170,7 @@ static void emit_alert(const struct http_server *server, const struct alert *ale
         spec_address(event->spec, address);
     CSTR_COPY(reason, alert_held_reason(server->alert_events, alert, server->time->mono_ms));
     if (reason[0] == '\0' && event->subject != NULL) /* The kind says it all, as for an expiry. */
-        notify_describe(event, reason, sizeof(reason));
+        alert_describe(event, reason, sizeof(reason));
     metric_sample(sink, 1, "name", alert_kind_name(event->kind), "severity", alert_severity_name(alert->severity),
                   "service", cstr_or_empty(event->service), "subject", subject, "scope", is_own ? "own" : "shared",
                   "address", address, "reason", reason, NULL);

@@ -1,7 +1,7 @@
 /* Describes the JSON types of the native HTTP API for the OpenAPI document. They follow the functions in src/api/render
  * and src/api/http/native that write these objects. */
 #include "api/http/openapi/schema.h"
-#include "control/notify/options.h"
+#include "control/alerts/alert_event.h"
 #include "model/registry/instance.h"
 
 #define TIME     "Microseconds since 1970."
@@ -108,8 +108,8 @@ static const struct api_member revision[] = {{"revision", "integer", NULL}, {0}}
 const struct api_type api_native_types[] = {
     {"InstanceState", "The state none occurs only in changes.", .words = instance_state_names},
     {"AnswerMode", "Which addresses an A or AAAA response has.", .words = answer_mode_names},
-    {"AlertKind", .words = config_event_words},
-    {"Severity", .words = config_severity_words},
+    {"AlertKind", .words = alert_kind_words},
+    {"Severity", .words = alert_severity_words},
 
     /* services and instances */
     {"Service", .shared = service},
