@@ -1,5 +1,5 @@
-dist_man_MANS += man/rollcall.1 man/rollcall-client.conf.5 man/rollcall-protocol.7 man/rollcall-services.5
-dist_man_MANS += man/rollcall-cluster.8 man/rollcall-resolver.8
+dist_man_MANS += man/rollcall.1 man/rollcall-client.conf.5 man/rollcall-health.7 man/rollcall-protocol.7
+dist_man_MANS += man/rollcall-services.5 man/rollcall-cluster.8 man/rollcall-resolver.8
 if WITH_AGENT
 dist_man_MANS += man/rollcall-agent.8
 endif

@@ -134,7 +134,7 @@ const struct api_type api_native_types[] = {
         {"number", "uint16", NULL},
         {"protocol", "one of tcp udp", NULL})},
     {"Check", .members = API_MEMBERS(
-        {"check", "string", "The check spec without secrets; see rollcall-protocol(7)."},
+        {"check", "string", "The check spec without secrets; see rollcall-health(7)."},
         {"tag", "optional string", "The tag that the check controls."},
         {"from", "one of instance service", "What defines the check."},
         {"status", "one of none passing warning critical", NULL},
