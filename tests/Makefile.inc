@@ -27,7 +27,7 @@ check-local: check-TESTS
 	fi
 
 # Style is not part of `make check`, because the findings depend on the versions of the tools. contrib/test checks it.
-EXTRA_DIST += .clang-format .flake8 .shellcheckrc tests/tree/guides tests/tree/lint
+EXTRA_DIST += .clang-format .flake8 .shellcheckrc tests/tree/guides tests/tree/lint tests/tree/promises
 .PHONY: format lint
 format:
 	$(srcdir)/tests/tree/lint --format

@@ -102,7 +102,7 @@ part_image() {
 
     heading "an image with a unit of its own choice, and the recipe of the guide"
     succeeds on app1 systemctl enable rollcall-virtual
-    sed -n '/^#cloud-config/,/^```/{/^```/!p}' "$top/docs/clustering.md" |
+    sed -n '/^#cloud-config/,/^```/{/^```/!p}' "$top/docs/cluster.md" |
         sed "s|INVITATION_IN_BASE64|$(base64 -w0 "$work/invitation")|" >"$work/user-data.10.0.0.5"
     boot_as_image
     succeeds resolves app1 kept.service.local

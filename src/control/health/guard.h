@@ -1,5 +1,5 @@
 /* Decides which addresses a probe may connect to, so that a check cannot serve as a proxy. See "Restrict health checks"
- * in docs/access-control.md. All addresses are IPv6, with IPv4 mapped. */
+ * in docs/security.md. All addresses are IPv6, with IPv4 mapped. */
 #ifndef CONTROL_HEALTH_GUARD_H
 #define CONTROL_HEALTH_GUARD_H
 

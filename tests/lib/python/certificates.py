@@ -70,7 +70,7 @@ def tls_options(pem, key, ca):
 class ClusterCredentials:
     """The files of a cluster that uses TLS and tokens throughout. Pass `directory` as `tls` to Etcd().
 
-    As in docs/tls.md, each certificate is valid for one purpose only."""
+    As in docs/security.md, each certificate is valid for one purpose only."""
 
     def __init__(self, directory, etcd_address="127.0.0.1"):
         self.directory = directory

@@ -177,13 +177,18 @@ def split_block(block):
     elif re.match(r"[\[{$]|#!|# /", block):  # the contents of a file
         yield re.sub(r"\A# /.*\n", "", block), "..."
     else:
-        for command in re.split(r"\n(?! |done)", block):
+        # A command continues in a here-document, in indented lines, and at the end of a loop.
+        for command in re.findall(r"^.*<<END\n(?:.*\n)*?END$|^.+(?:\n(?: |done).*)*", block, re.M):
             if not command.startswith("#"):
                 yield command, "..."
 
 
-def steps(document):
-    text = Path(source_path(document)).read_text(encoding="utf-8")
+def steps(document, only=(), without=()):
+    """Yields the steps of a document. `only` and `without` select its sections by their second-level headings."""
+    parts = re.split(r"^## ", Path(source_path(document)).read_text(encoding="utf-8"), flags=re.M)
+    sections = {part.partition("\n")[0]: part for part in parts}
+    assert {*only, *without} <= sections.keys(), f"{document} lacks one of the sections {only or without}"
+    text = "".join(part for title, part in sections.items() if title in (only or sections) and title not in without)
     # A blank line ends an indented block, unless a section of a configuration file follows.
     blocks = r"^```(\w*)\n((?s:.*?))\n```$|(?<=\n\n)( {4}.*(?:\n {4}.*|\n\n {4}\[.*)*)"
     for language, fenced, indented in re.findall(blocks, text, re.M):
@@ -202,13 +207,14 @@ def not_run(document):
 
 
 class Guide:
-    def __init__(self, document, terminal):
+    def __init__(self, document, terminal, only=(), without=()):
         self.terminal = terminal
         exempt = not_run(document)
         found = list(steps(document))
         for words in exempt:
             assert any(text.startswith(words) for text, _ in found), f"{document} no longer has {words}"
-        self.pending = [(Step(text), expected) for text, expected in found if not text.startswith(exempt)]
+        self.pending = [(Step(text), expected) for text, expected in steps(document, only, without)
+                        if not text.startswith(exempt)]
 
     def perform_next(self):
         text, expected = self.pending.pop(0)

@@ -14,6 +14,7 @@ from resolver_site import ResolverSite
 from systemd_host import BUILD
 from tools import Tool
 
+MOVING_TRAFFIC = ("Shift traffic to a canary", "Take a host out for maintenance", "Review overrides")
 MY_SERVER = "#!/bin/sh\nexec nc -lk 10.0.0.5 8080"
 # Looks web up before it is registered, and again after each change has outlasted a cache of one second.
 JAVA_APP = """public class App {
@@ -50,6 +51,12 @@ def guide(request, terminal):
     if name not in ("readme", "upgrades"):  # The first becomes an ordinary user, and the second is for root.
         terminal.require_sudo()
     return Guide("README.md" if name == "readme" else f"docs/{name}.md", terminal)
+
+
+def part_of(page, terminal, **sections):
+    """For a guide whose sections need different servers, and therefore have a test each."""
+    terminal.require_sudo()
+    return Guide(f"docs/{page}.md", terminal, **sections)
 
 
 def serves(terminal, name, addresses):
@@ -125,7 +132,8 @@ def test_getting_started(guide):
 
 
 @pytest.mark.extended
-def test_access_control(terminal, guide):
+def test_security(terminal):
+    guide = part_of("security", terminal, without=["TLS"])
     terminal.use_default_client_settings()
     terminal.start_server()
     guide.run("sudo rollcall token list")
@@ -157,6 +165,15 @@ def test_alerts(terminal, guide):
     add_programs(terminal, "jq")
     terminal.run("echo secret | tee /etc/rollcall/{mail-password,hook-secret} && chmod 0640 /etc/rollcall/*-*")
     terminal.write("/usr/local/bin/notify-phone", "#!/bin/sh")
+    terminal.start_server()
+    terminal.run(guide.take("cat >>shared.conf").replace("https://hooks.slack.com", "http://127.0.0.1:81"))
+    guide.run("sudo rollcall config apply")
+    terminal.start(r"printf 'HTTP/1.1 204 OK\r\n\r\n' | nc -l 127.0.0.1 81")
+    terminal.wait(guide.take("sudo rollcall notify test"))
+    terminal.wait("cat job", 'POST /services/T000/B000/XXXX ... "text":"... test ...')
+    terminal.stop_server()
+    terminal.run("rm /var/lib/rollcall/*")
+
     terminal.run("export ROLLCALL_SEVERITY=critical ROLLCALL_SUMMARY='web: down' ROLLCALL_TEXT='none left'")
     for request in ("... Title: web: down Priority: urgent ... none left", '... "text": "none left" ...'):
         terminal.write("script", guide.take("#!/bin/sh"))
@@ -263,7 +280,8 @@ def test_installation(terminal, guide):
 
 
 @pytest.mark.soak
-def test_layouts(terminal, guide):
+def test_cluster_layouts(terminal):
+    guide = part_of("cluster", terminal, only=["Other layouts"])
     add_network(terminal)
     terminal.start_server()
     guide.finish()
@@ -319,7 +337,8 @@ def test_migrating_from_consul(terminal, guide):
 
 
 @pytest.mark.soak
-def test_monitoring(terminal, guide):
+def test_operations_monitoring(terminal):
+    guide = part_of("operations", terminal, without=MOVING_TRAFFIC)
     terminal.start_server()
     request = "curl -sS -x '' -H 'Host: rollcall.example.com' 127.0.0.1:8500/v1/catalog/services"
     terminal.run(request, "... rejected to prevent DNS rebinding ...")
@@ -348,7 +367,8 @@ def test_monitoring(terminal, guide):
 
 
 @pytest.mark.soak
-def test_operations(terminal, guide):
+def test_operations(terminal):
+    guide = part_of("operations", terminal, only=MOVING_TRAFFIC)
     terminal.start_server()
     terminal.run("rollcall register web 10.0.0.5 80 --id stable --ttl 0")
     terminal.run("rollcall register web 10.0.0.6 80 --id canary --ttl 0")
@@ -435,7 +455,8 @@ def test_registering_services(terminal, guide):
 
 
 @pytest.mark.soak
-def test_shared_settings(terminal, guide):
+def test_cluster_shared_settings(terminal):
+    guide = part_of("cluster", terminal, only=["Shared settings"])
     add_programs(terminal, "etcd", "etcdctl")
     start_etcd(terminal)
     # The guide's output names lines 9 and 12.
@@ -456,7 +477,8 @@ def test_shared_settings(terminal, guide):
 
 
 @pytest.mark.extended
-def test_tls(terminal, guide):
+def test_security_tls(terminal):
+    guide = part_of("security", terminal, only=["TLS"])
     add_network(terminal)
     add_certificate(terminal, "server")
     terminal.run("cp /etc/rollcall/{server,ca}.pem")

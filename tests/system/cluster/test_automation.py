@@ -24,7 +24,7 @@ UNCHANGED = "Nothing has changed.\n"
 
 def guide_text(part):
     """Returns the guide's block of YAML that contains `part`."""
-    guide = Path(source_path("docs/clustering.md")).read_text(encoding="utf-8")
+    guide = Path(source_path("docs/cluster.md")).read_text(encoding="utf-8")
     return next(block for block in re.findall("```yaml\n(.*?)```", guide, re.S) if part in block)
 
 

@@ -1,4 +1,4 @@
-"""The commands of docs/clustering.md, with real servers, etcd members and agents."""
+"""The commands of docs/cluster.md, with real servers, etcd members and agents."""
 
 import json
 import re

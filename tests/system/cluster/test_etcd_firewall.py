@@ -1,4 +1,4 @@
-"""The firewall rules of docs/clustering.md admit only the servers to etcd's ports."""
+"""The firewall rules of docs/cluster.md admit only the servers to etcd's ports."""
 
 import contextlib
 import re
@@ -21,7 +21,7 @@ def can_connect(host, address, port):
 def test_only_servers_reach_etcd_and_other_ports_stay_open(tmp_path):
     if reason := hosts.skip_reason():
         pytest.skip(reason)
-    guide = Path(source_path("docs/clustering.md")).read_text(encoding="utf-8")
+    guide = Path(source_path("docs/cluster.md")).read_text(encoding="utf-8")
     rules = tmp_path / "rules.nft"
     rules.write_text(re.search(r"^```nft\n(.*?)^```", guide, re.M | re.S)[1].replace("10.0.0.", hosts.NETWORK))
     with contextlib.ExitStack() as stack:

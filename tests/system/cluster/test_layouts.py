@@ -1,4 +1,4 @@
-"""The layouts of docs/layouts.md with TLS and tokens, through to glibc on an application host."""
+"""The layouts of docs/cluster.md with TLS and tokens, through to glibc on an application host."""
 
 import contextlib
 import os
