@@ -21,8 +21,6 @@ libanswer_a_SOURCES = \
 	src/nameserver/answer/db/member_index.h \
 	src/nameserver/answer/db/members.c \
 	src/nameserver/answer/db/members.h \
-	src/nameserver/answer/db/regions.c \
-	src/nameserver/answer/db/regions.h \
 	src/nameserver/answer/db/rotation.h \
 	src/nameserver/answer/db/snapshot.c \
 	src/nameserver/answer/db/snapshot.h \

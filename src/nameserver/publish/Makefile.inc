@@ -13,7 +13,6 @@ libpublish_a_SOURCES = \
 	src/nameserver/publish/publish.c \
 	src/nameserver/publish/publish.h \
 	src/nameserver/publish/regions.c \
-	src/nameserver/publish/registration.c \
 	src/nameserver/publish/reload_key.c \
 	src/nameserver/publish/resolve.c \
 	src/nameserver/publish/resolve.h \

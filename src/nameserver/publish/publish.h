@@ -10,7 +10,7 @@
 
 #include "nameserver/answer/db/db.h"
 #include "nameserver/answer/db/snapshot.h"
-#include "nameserver/answer/db/regions.h"
+#include "platform/config/regions.h"
 #include "nameserver/answer/db/spillover.h"
 #include "base/clock.h"
 #include "base/metrics.h"

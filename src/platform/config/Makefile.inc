@@ -14,6 +14,8 @@ libconfig_a_SOURCES = \
 	src/platform/config/option.h \
 	src/platform/config/options.c \
 	src/platform/config/options_dns.c \
+	src/platform/config/regions.c \
+	src/platform/config/regions.h \
 	src/platform/config/shared.c \
 	src/platform/config/shared.h \
 	src/platform/config/values.c \

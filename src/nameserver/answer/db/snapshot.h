@@ -10,7 +10,7 @@
 #include "nameserver/answer/db/failover.h"
 #include "nameserver/answer/db/id_filter.h"
 #include "nameserver/answer/db/member_index.h"
-#include "nameserver/answer/db/regions.h"
+#include "platform/config/regions.h"
 #include "nameserver/answer/db/rotation.h"
 #include "nameserver/answer/db/table.h"
 #include "base/rcu.h"

@@ -1,7 +1,6 @@
 unit_tests += \
 	tests/unit/nameserver/answer/db/test_db \
 	tests/unit/nameserver/answer/db/test_members \
-	tests/unit/nameserver/answer/db/test_regions \
 	tests/unit/nameserver/answer/db/test_rotation \
 	tests/unit/nameserver/answer/db/test_selection \
 	tests/unit/nameserver/answer/db/test_spillover \
@@ -25,8 +24,6 @@ tests_unit_nameserver_answer_db_test_db_SOURCES = tests/unit/nameserver/answer/d
 tests_unit_nameserver_answer_db_test_db_LDFLAGS = $(WRAP_HEAP)
 tests_unit_nameserver_answer_db_test_members_SOURCES = tests/unit/nameserver/answer/db/test_members.c $(heap)
 tests_unit_nameserver_answer_db_test_members_LDFLAGS = $(WRAP_HEAP)
-tests_unit_nameserver_answer_db_test_regions_SOURCES = tests/unit/nameserver/answer/db/test_regions.c $(heap)
-tests_unit_nameserver_answer_db_test_regions_LDFLAGS = $(WRAP_HEAP)
 tests_unit_nameserver_answer_db_test_wrr_SOURCES = tests/unit/nameserver/answer/db/test_wrr.c $(heap)
 tests_unit_nameserver_answer_db_test_wrr_LDFLAGS = $(WRAP_HEAP)
 tests_unit_nameserver_answer_test_answer_SOURCES = tests/unit/nameserver/answer/test_answer.c $(dns_fixture)

@@ -8,7 +8,6 @@ unit_tests += \
 	tests/unit/nameserver/publish/test_moving_names \
 	tests/unit/nameserver/publish/test_publish \
 	tests/unit/nameserver/publish/test_regions \
-	tests/unit/nameserver/publish/test_registration \
 	tests/unit/nameserver/publish/test_reload \
 	tests/unit/nameserver/publish/test_spillover \
 	tests/unit/nameserver/publish/test_virtual
@@ -28,7 +27,6 @@ tests_unit_nameserver_publish_test_publish_SOURCES = tests/unit/nameserver/publi
 tests_unit_nameserver_publish_test_publish_LDFLAGS = $(WRAP_HEAP)
 tests_unit_nameserver_publish_test_regions_SOURCES = tests/unit/nameserver/publish/test_regions.c $(heap) $(dns_fixture)
 tests_unit_nameserver_publish_test_regions_LDFLAGS = $(WRAP_HEAP)
-tests_unit_nameserver_publish_test_registration_SOURCES = tests/unit/nameserver/publish/test_registration.c $(dns_fixture)
 tests_unit_nameserver_publish_test_reload_SOURCES = tests/unit/nameserver/publish/test_reload.c $(dns_fixture)
 tests_unit_nameserver_publish_test_member_index_SOURCES = tests/unit/nameserver/publish/test_member_index.c $(heap)
 tests_unit_nameserver_publish_test_member_index_LDFLAGS = $(WRAP_HEAP)

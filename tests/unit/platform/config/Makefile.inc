@@ -2,6 +2,7 @@ unit_tests += \
 	tests/unit/platform/config/test_documents \
 	tests/unit/platform/config/test_memory \
 	tests/unit/platform/config/test_options \
+	tests/unit/platform/config/test_regions \
 	tests/unit/platform/config/test_rules \
 	tests/unit/platform/config/test_shared \
 	tests/unit/platform/config/test_text \
@@ -22,3 +23,5 @@ tests_unit_platform_config_test_upstream_inih_SOURCES = $(tests_unit_platform_co
 	tests/unit/platform/config/upstream_inih/fake.c tests/unit/platform/config/upstream_inih/ini.h
 tests_unit_platform_config_test_upstream_inih_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests/unit/platform/config/upstream_inih
 tests_unit_platform_config_test_upstream_inih_LDADD = $(tests_unit_platform_config_test_text_LDADD)
+tests_unit_platform_config_test_regions_SOURCES = tests/unit/platform/config/test_regions.c $(heap)
+tests_unit_platform_config_test_regions_LDFLAGS = $(WRAP_HEAP)

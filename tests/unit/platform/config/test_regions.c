@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "nameserver/answer/db/regions.h"
+#include "platform/config/regions.h"
 #include "tests/lib/c/heap.h"
 
 static struct config_region configured[2];

@@ -3,7 +3,7 @@
  * Subnets may be nested, and the longest prefix wins. They are flattened into disjoint ranges, so that a lookup is at
  * most one binary search. Flattening is one pass over the subnets sorted by first address, with the enclosing subnets
  * on a stack: a new range starts wherever a subnet starts or the innermost one ends. */
-#include "nameserver/answer/db/regions.h"
+#include "platform/config/regions.h"
 
 #include <stdlib.h>
 #include <string.h>

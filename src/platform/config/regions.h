@@ -1,8 +1,8 @@
 /* Maps client and instance addresses to regions. The map is built from the configuration, is immutable, and is part of
  * the snapshot that workers read. Regions are numbered from 1 in name order, so all cluster nodes agree on the numbers.
  * 0 means no region. */
-#ifndef NAMESERVER_ANSWER_DB_REGIONS_H
-#define NAMESERVER_ANSWER_DB_REGIONS_H
+#ifndef PLATFORM_CONFIG_REGIONS_H
+#define PLATFORM_CONFIG_REGIONS_H
 
 #include <stdbool.h>
 #include <stddef.h>
