@@ -47,7 +47,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     static const struct import_sink sink = {
         .add = on_add, .withdraw = on_withdraw, .report = on_report, .wake = on_wake};
     dns_fixture_init(&fixture, &(struct dns_fixture_options){0});
-    struct consul_source *source = consul_source_new(&sink, fixture.publisher, 1);
+    struct consul_source *source = consul_source_new(&sink, fixture.registry, fixture.publisher, 1);
     for (size_t at = 0; at < size;) {
         size_t len = strnlen((const char *)data + at, size - at);
         apply(source, (const char *)data + at, len);

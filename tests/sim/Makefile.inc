@@ -51,7 +51,7 @@ tests_sim_test_cluster_node_LDFLAGS = $(WRAP_HEAP) $(WRAP_LOG) \
 	-Wl,--wrap=ev_break,--wrap=sd_notify_send,--wrap=pthread_create \
 	-Wl,--wrap=pthread_join,--wrap=sqlite_copy_write,--wrap=sqlite_copy_read,--wrap=answer_db_set_view \
 	-Wl,--wrap=publish_nodes,--wrap=alerting_report,--wrap=alerting_check_certificate,--wrap=alerting_load_value \
-	-Wl,--wrap=alerting_notifiers_of,--wrap=digest_write
+	-Wl,--wrap=registry_set_host,--wrap=alerting_notifiers_of,--wrap=digest_write
 
 # Cluster simulations; see tests/sim/simulation.h
 node_sources = $(etcd_model_sources) tests/sim/node.c tests/sim/node.h tests/sim/node_peers.c tests/sim/node_store.c

@@ -205,9 +205,16 @@ FAKE(void, answer_db_set_view, struct answer_db *db, enum answer_db_view view)
     TRACE(TOPIC_DAEMON, "view %s", names[view]);
 }
 
-FAKE(void, publish_nodes, struct publisher *p, const struct node_list *nodes, const struct buf *own_addresses)
+FAKE(void, publish_nodes, struct publisher *p, const struct node_list *nodes)
 {
-    TRACE(TOPIC_DAEMON, "publishes the nodes, own addresses %.*s", (int)own_addresses->len, own_addresses->data);
+    TRACE(TOPIC_DAEMON, "publishes the nodes");
+}
+
+__typeof__(registry_set_host) __real_registry_set_host;
+FAKE(void, registry_set_host, struct registry *r, const char *name, const struct buf *addresses, uint64_t now_ms)
+{
+    TRACE(TOPIC_DAEMON, "own addresses %.*s", (int)addresses->len, addresses->data);
+    __real_registry_set_host(r, name, addresses, now_ms);
 }
 
 FAKE(void, alerting_report, struct alerting *a, const struct condition *c)

@@ -51,7 +51,6 @@ struct world_servers {
     struct nodes nodes;
     struct server server[SERVERS_MAX];
     struct access_tokens *tokens;
-    struct buf own_addresses;                    /* Empty, because no backend shares a host with a server. */
     struct alert_record *history[ALERT_HISTORY]; /* The saved alert events, which a cluster shares. */
     unsigned n_history;
     unsigned n_etcd_outages, n_etcd_overflows;
@@ -194,7 +193,7 @@ static void follow_cluster(struct world *w, struct node *n)
     struct server *s = server_of(w, n);
     const struct node_list *nodes = cluster_nodes(n->cluster);
     if (nodes->version != s->nodes_version)
-        publish_nodes(n->publisher, nodes, &w->servers->own_addresses);
+        publish_nodes(n->publisher, nodes);
     s->nodes_version = nodes->version;
     if (s->view == VIEW_NONE && s->disk.exists && cluster_may_preload(n->cluster)) {
         read_disk(w, n, &s->disk);

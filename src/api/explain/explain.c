@@ -689,13 +689,13 @@ struct collision_search {
     const struct instance_spec *spec;
 };
 
-/* Returns true if the member is a container that the client may read, on another host than the search's. */
-static bool is_container_elsewhere(const void *arg, const struct member *m)
+/* Returns true if the instance is a container that the client may read, on another host than the search's. */
+static bool is_container_elsewhere(const void *arg, const struct instance *i)
 {
     const struct collision_search *s = arg;
-    if (!spec_is_container(m->spec) || strcmp(spec_agent_suffix(m->spec), spec_agent_suffix(s->spec)) == 0)
+    if (!spec_is_container(i->spec) || strcmp(spec_agent_suffix(i->spec), spec_agent_suffix(s->spec)) == 0)
         return false;
-    return access_allows(s->client, RIGHT_READ, m->instance->service->name);
+    return access_allows(s->client, RIGHT_READ, i->service->name);
 }
 
 /* Warns if the instance is a container, and one on another host has the same IPv4 address. Returns whether it has. */
@@ -706,12 +706,11 @@ static bool warn_of_collision(struct explanation *x, const struct instance *i)
 
     const uint8_t *v4 = i->spec->v4;
     const struct collision_search search = {.client = x->context->client, .spec = i->spec};
-    const struct member *found =
-        publish_find_at_address(x->context->publisher, v4, sizeof(i->spec->v4), is_container_elsewhere, &search);
-    if (found == NULL)
+    const struct instance *other =
+        registry_find_at_address(x->context->registry, v4, sizeof(i->spec->v4), is_container_elsewhere, &search);
+    if (other == NULL)
         return false;
 
-    const struct instance *other = found->instance;
     add_sentence(x,
                  "%s (%s) and %s (%s) both have the address %u.%u.%u.%u, so clients may reach the wrong one. "
                  "Publish their ports.",

@@ -12,6 +12,7 @@
 #include "api/resp/command_private.h"
 #include "api/resp/listing.h"
 #include "control/alerts/host_reports.h"
+#include "control/core/registration.h"
 #include "model/registry/backlog.h"
 
 /* ── REGISTER ── */
@@ -201,7 +202,7 @@ enum command_outcome command_register(struct command_call *call)
     if ((names_origin || names_external_node(&args.in)) && !command_authorize(call, RIGHT_WRITE, NULL))
         return COMMAND_REPLIED;
 
-    if (publish_spec_new(call->server->publisher, call->argv[1].text, &args.in, &spec, &e) != 0)
+    if (registration_spec_new(call->server->registry, call->argv[1].text, &args.in, &spec, &e) != 0)
         return command_fail_err(call, &e);
     call->event = (struct event){.type = EVENT_REGISTER, .service = call->argv[1].text, .id = spec->id};
     call->event.actor = &call->client->access.actor;

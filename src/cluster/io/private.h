@@ -73,7 +73,7 @@ struct local_node {
     uint64_t members_ms;  /* Until then, the errors of etcd members may date from an outage or a removal. */
     unsigned n_forgotten; /* The number of forgotten nodes at the last self-check. */
     struct local_snapshot snapshot;
-    struct buf own_addresses; /* See publish_nodes. */
+    struct buf own_addresses; /* See registry_set_host. */
     bool has_new_addresses;   /* The registry has yet to learn of a change of own_addresses. */
     /* The configured address of the node, and that of its services, where it has been seen on an interface. */
     char seen_node_address[ADDRESS_TEXT_MAX], seen_services_address[ADDRESS_TEXT_MAX];

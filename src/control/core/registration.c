@@ -1,32 +1,33 @@
-/* Builds the spec of a new registration, whichever interface it came through, and completes it with what only the
- * server knows: the node to which the instance belongs, its default region, and the rank of its host. */
-#include "nameserver/publish/private.h"
+#include "control/core/registration.h"
 
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
 #include "model/registry/cluster/host.h"
+#include "model/registry/host_name.h"
+#include "model/spec/attribute.h"
+#include "platform/config/regions.h"
 
 #define RANK_SIZE sizeof("4294967295")
 
 /* ── the node of an instance ── */
 
 /* Returns true if the instance's address is this node's name or one of this host's IP addresses. */
-static bool is_own_address(const struct publisher *p, const struct instance_spec *d)
+static bool is_own_address(const struct registry *r, const struct instance_spec *d)
 {
     char address[ADDRESS_TEXT_MAX];
     spec_target(d, NULL, address);
-    if (strcasecmp(address, p->nodes->self->name) == 0)
+    if (strcasecmp(address, registry_nodes(r)->self->name) == 0)
         return true;
-    return address_list_has(p->own_addresses, d);
+    return registry_has_address(r, d);
 }
 
 /* Returns true if a bound instance is to leave DNS when its node loses the address. That applies only to an address
  * that the node has now, or had at an earlier registration `old` of the same endpoint, which may be NULL. The node
  * knows nothing about any other address, such as that of a container or a NAT router. Of another node, only the
  * address in its node key is known. `node` is NULL if it has never been seen. */
-static bool has_node_address(const struct publisher *p, const struct node_info *node, const struct instance_spec *d,
+static bool has_node_address(const struct registry *r, const struct node_info *node, const struct instance_spec *d,
                              const struct instance *old)
 {
     char address[ADDRESS_TEXT_MAX];
@@ -34,8 +35,8 @@ static bool has_node_address(const struct publisher *p, const struct node_info *
         return false;
     if (old != NULL && attribute_count(old->spec, ATTRIBUTE_OWN_ADDRESS) > 0)
         return true;
-    if (node == p->nodes->self)
-        return address_list_has(p->own_addresses, d);
+    if (node == registry_nodes(r)->self)
+        return registry_has_address(r, d);
     return node != NULL && node->is_live && strcmp(node->host, address) == 0;
 }
 
@@ -54,21 +55,21 @@ static bool depends_on_host(const struct instance_spec *d, const struct check_sp
 
 /* Returns true if only the node on the instance's host can judge its health. `is_local` says that it is known to run on
  * a node's host. */
-static bool needs_binding(const struct publisher *p, const struct instance_spec *d, const struct check_spec *fallback,
+static bool needs_binding(const struct registry *r, const struct instance_spec *d, const struct check_spec *fallback,
                           bool is_local)
 {
-    if (!p->nodes->is_one_host && spec_probes_loopback(d, fallback, is_local))
+    if (!registry_nodes(r)->is_one_host && spec_probes_loopback(d, fallback, is_local))
         return true;
     return is_local && depends_on_host(d, fallback);
 }
 
 /* Returns true if an instance that is bound to another node repeats its registration here over the network, with the
  * same checks, and is to stay bound. Its client has then failed over, but the other node still runs the probes. */
-static bool has_failed_over(const struct publisher *p, const struct instance_spec *old, const struct instance_spec *d,
+static bool has_failed_over(const struct registry *r, const struct instance_spec *old, const struct instance_spec *d,
                             const struct spec_input *in)
 {
     const char *node = attribute_text(old, ATTRIBUTE_NODE);
-    if (node == NULL || strcmp(node, p->nodes->self->name) == 0)
+    if (node == NULL || strcmp(node, registry_nodes(r)->self->name) == 0)
         return false;
     if (in->bound == NULL || !spec_is_bound(old))
         return false;
@@ -78,34 +79,35 @@ static bool has_failed_over(const struct publisher *p, const struct instance_spe
 /* Infers the cluster node of a new registration `d`, which was built from `in`, and whether only that node can judge
  * its health (BOUND). Stores them in `in`, where it may also restore the previous author. Returns
  * false, with `in` unchanged, for an instance that needs no node. */
-static bool infer_node(const struct publisher *p, const char *service, const struct instance_spec *d,
+static bool infer_node(const struct registry *r, const char *service, const struct instance_spec *d,
                        struct spec_input *in)
 {
-    const struct service *s = registry_service(p->registry, service);
+    const struct node_list *nodes = registry_nodes(r);
+    const struct service *s = registry_service(r, service);
     const struct check_spec *fallback = NULL;
     const struct instance *old = NULL;
     if (s != NULL) {
         fallback = s->policy.check;
         old = registry_instance(s, d->id);
     }
-    bool is_own = !p->nodes->is_one_host && is_own_address(p, d);
+    bool is_own = !nodes->is_one_host && is_own_address(r, d);
     /* A client that repeats its registration at another node must not move the instance there. */
     bool has_same_endpoint = old != NULL && spec_same_endpoint(old->spec, d);
     bool is_repeated = has_same_endpoint && !is_own && !in->is_from_agent;
     bool is_local = is_own || (is_repeated && spec_is_bound(old->spec));
-    if (needs_binding(p, d, fallback, is_local))
+    if (needs_binding(r, d, fallback, is_local))
         in->bound = ATTRIBUTE_FLAG_SET;
-    if (in->bound != NULL && has_node_address(p, p->nodes->self, d, has_same_endpoint ? old : NULL))
+    if (in->bound != NULL && has_node_address(r, nodes->self, d, has_same_endpoint ? old : NULL))
         in->own_address = ATTRIBUTE_FLAG_SET;
     if (in->bound == NULL && d->n_checks == 0 && !in->is_from_agent)
         return false; /* A plain instance stays small. Its owner counts as its node. */
 
-    in->node = p->nodes->self->name;
+    in->node = nodes->self->name;
     if (is_repeated) {
         const char *node = attribute_text(old->spec, ATTRIBUTE_NODE);
         if (node != NULL)
             in->node = node;
-        if (has_failed_over(p, old->spec, d, in))
+        if (has_failed_over(r, old->spec, d, in))
             in->author = spec_author(old->spec);
     }
     if (is_own && in->client != NULL && in->bound == NULL) /* for spec_local_node; the client may be a container */
@@ -115,15 +117,16 @@ static bool infer_node(const struct publisher *p, const char *service, const str
 
 /* For a registration that names its node: sets OWN_ADDRESS in `in` if `d` is bound to an address of that node. Returns
  * true if it has changed `in`. */
-static bool infer_own_address(const struct publisher *p, const char *service, const struct instance_spec *d,
+static bool infer_own_address(const struct registry *r, const char *service, const struct instance_spec *d,
                               struct spec_input *in)
 {
     if (!spec_is_bound(d) || in->own_address != NULL)
         return false;
-    const struct instance *old = registry_find(p->registry, service, d->id);
+    const struct instance *old = registry_find(r, service, d->id);
     if (old != NULL && !spec_same_endpoint(old->spec, d))
         old = NULL;
-    if (!has_node_address(p, p->nodes->find(p->nodes, in->node), d, old))
+    const struct node_list *nodes = registry_nodes(r);
+    if (!has_node_address(r, nodes->find(nodes, in->node), d, old))
         return false;
     in->own_address = ATTRIBUTE_FLAG_SET;
     return true;
@@ -132,9 +135,9 @@ static bool infer_own_address(const struct publisher *p, const char *service, co
 /* ── the region of an instance ── */
 
 /* Returns the region attribute of a registered instance, or NULL if it has none or is unknown. */
-static const char *registered_region(const struct publisher *p, const char *service, const char *id)
+static const char *registered_region(const struct registry *r, const char *service, const char *id)
 {
-    const struct instance *i = registry_find(p->registry, service, id);
+    const struct instance *i = registry_find(r, service, id);
     if (i == NULL)
         return NULL;
     return attribute_text(i->spec, ATTRIBUTE_REGION);
@@ -142,48 +145,49 @@ static const char *registered_region(const struct publisher *p, const char *serv
 
 /* Returns the region to assign to an instance by default, or NULL if it already has one or this server has none. The
  * default is the instance's previously registered region, or else this server's. */
-static const char *default_region(const struct publisher *p, const char *service, const struct instance_spec *d)
+static const char *default_region(const struct registry *r, const char *service, const struct instance_spec *d)
 {
-    if (p->regions == NULL || p->regions->local == 0)
+    const struct regions *regions = registry_regions(r);
+    if (regions == NULL || regions->local == 0)
         return NULL;
-    if (attribute_text(d, ATTRIBUTE_REGION) != NULL || pub_region_of(p->regions, d) != 0)
+    if (attribute_text(d, ATTRIBUTE_REGION) != NULL || regions_of_spec(regions, d) != 0)
         return NULL;
-    const char *previous = registered_region(p, service, d->id);
+    const char *previous = registered_region(r, service, d->id);
     if (previous != NULL)
         return previous;
-    return p->regions->list[p->regions->local - 1].name;
+    return regions->list[regions->local - 1].name;
 }
 
 /* ── the host of an instance ── */
 
-/* Returns true if the member comes from another host than the spec `arg` or, if its host is unknown, another author. */
-static bool is_foreign(const void *arg, const struct member *m)
+/* Returns true if the instance comes from another host than the spec `arg` or, if its host is unknown, another author. */
+static bool is_foreign(const void *arg, const struct instance *i)
 {
     const struct instance_spec *d = arg;
-    if (spec_has_keeper(m->spec))
-        return strcmp(spec_keeper_host(m->spec), spec_keeper_host(d)) != 0;
-    return !spec_same_author(m->spec, d);
+    if (spec_has_keeper(i->spec))
+        return strcmp(spec_keeper_host(i->spec), spec_keeper_host(d)) != 0;
+    return !spec_same_author(i->spec, d);
 }
 
 /* Returns true if a foreign instance is at the HOST_ADDRESS of `d`. */
-static bool is_host_address_used(const struct publisher *p, const struct instance_spec *d)
+static bool is_host_address_used(const struct registry *r, const struct instance_spec *d)
 {
     struct address a;
     if (address_parse(attribute_text(d, ATTRIBUTE_HOST_ADDRESS), &a, NULL) != 0 || a.host != NULL)
         return false;
     if (a.has_v4)
-        return publish_find_at_address(p, a.v4, sizeof(a.v4), is_foreign, d) != NULL;
-    return publish_find_at_address(p, a.v6, sizeof(a.v6), is_foreign, d) != NULL;
+        return registry_find_at_address(r, a.v4, sizeof(a.v4), is_foreign, d) != NULL;
+    return registry_find_at_address(r, a.v6, sizeof(a.v6), is_foreign, d) != NULL;
 }
 
 /* Sets in->host_rank, which is written to `text`, or withdraws the claim. Returns true if it has changed `in`. */
-static bool rank_host(const struct publisher *p, const struct instance_spec *d, struct spec_input *in,
+static bool rank_host(const struct registry *r, const struct instance_spec *d, struct spec_input *in,
                       char text[RANK_SIZE])
 {
     uint32_t rank;
     if (!spec_has_keeper(d) || attribute_count(d, ATTRIBUTE_HOST_ADDRESS) == 0)
         return false;
-    if (!registry_admit_claim(p->registry, d, is_host_address_used(p, d), &rank)) {
+    if (!registry_admit_claim(r, d, is_host_address_used(r, d), &rank)) {
         in->host_address = NULL;
         return true;
     }
@@ -198,25 +202,26 @@ static bool rank_host(const struct publisher *p, const struct instance_spec *d, 
 
 /* Returns the form of CHECK_OF_PORT to register for `d`, or NULL if that check does not apply. An instance keeps the
  * form that it has, and with it the check's state. */
-static const char *choose_port_check(const struct publisher *p, const char *service, const struct instance_spec *d,
+static const char *choose_port_check(const struct registry *r, const char *service, const struct instance_spec *d,
                                      const char *requested)
 {
-    const struct service *s = registry_service(p->registry, service);
+    const struct service *s = registry_service(r, service);
     bool uses_default_check = d->n_checks == 0 && s != NULL && s->policy.check != NULL;
     if (uses_default_check || d->n_checks >= spec_default_limits.checks)
         return NULL;
-    const struct instance *old = registry_find(p->registry, service, d->id);
-    if (old != NULL && registry_file(p->registry, old) != NULL) /* A client may only repeat its definition. */
+    const struct instance *old = registry_find(r, service, d->id);
+    if (old != NULL && registry_file(r, old) != NULL) /* A client may only repeat its definition. */
         return NULL;
     if (old != NULL && spec_has_check_of_port(old->spec))
         return old->spec->more->checks[spec_find_port_check(old->spec)].text;
     return requested;
 }
 
-int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in, struct instance_spec **out,
-                     struct err *e)
+int registration_spec_new(const struct registry *r, const char *service, struct spec_input *in,
+                          struct instance_spec **out, struct err *e)
 {
-    bool needs_node = p->nodes != NULL && in->node == NULL;
+    bool is_clustered = registry_nodes(r) != NULL;
+    bool needs_node = is_clustered && in->node == NULL;
     if (in->node != NULL && in->node[0] == '\0')
         in->node = NULL;
     const char *port_check = NULL;
@@ -229,17 +234,17 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
     /* The defaults depend on the parsed spec, which is immutable, so it is built again if any of them applies. */
     bool has_changed = false;
     if (needs_node)
-        has_changed = infer_node(p, service, *out, in);
-    else if (p->nodes != NULL && in->node != NULL)
-        has_changed = infer_own_address(p, service, *out, in);
-    const char *region = default_region(p, service, *out);
+        has_changed = infer_node(r, service, *out, in);
+    else if (is_clustered && in->node != NULL)
+        has_changed = infer_own_address(r, service, *out, in);
+    const char *region = default_region(r, service, *out);
     if (region != NULL) {
         in->region = region;
         has_changed = true;
     }
 
     char rank[RANK_SIZE];
-    has_changed |= rank_host(p, *out, in, rank);
+    has_changed |= rank_host(r, *out, in, rank);
     if (has_changed) {
         spec_unref(*out);
         rc = spec_new(in, &spec_default_limits, out, e);
@@ -249,7 +254,7 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
         return rc;
 
     struct instance_spec *plain = *out;
-    *out = spec_with_port_check(plain, choose_port_check(p, service, plain, port_check));
+    *out = spec_with_port_check(plain, choose_port_check(r, service, plain, port_check));
     spec_unref(plain);
     return 0;
 }

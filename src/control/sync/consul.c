@@ -21,17 +21,19 @@
 
 struct consul_source {
     struct import_range range;
+    const struct registry *registry;
     const struct publisher *publisher;
     struct buf previous, current; /* The revisions (int64_t) of the nodes in the last listing, sorted, and this one. */
     /* Objects whose keys name the unreadable nodes of the last listing, and of this one. NULL if there are none. */
     json_t *unreadable, *next_unreadable;
 };
 
-struct consul_source *consul_source_new(const struct import_sink *sink, const struct publisher *publisher,
-                                        uint64_t seed)
+struct consul_source *consul_source_new(const struct import_sink *sink, const struct registry *registry,
+                                        const struct publisher *publisher, uint64_t seed)
 {
     struct consul_source *s = xcalloc(1, sizeof(*s));
     s->range.import = import_new(&(struct import_options){.seed = seed}, sink, NULL);
+    s->registry = registry;
     s->publisher = publisher;
     return s;
 }
@@ -165,7 +167,8 @@ static void put_node(struct consul_source *s, json_t *node, int64_t revision)
 {
     if (consul_string(node, "PeerName")[0] != '\0') /* A peer's services have other DNS names. */
         return;
-    struct consul_entry entry = {.publisher = s->publisher,
+    struct consul_entry entry = {.registry = s->registry,
+                                 .publisher = s->publisher,
                                  .node = node,
                                  .worst_checks = xcheck(json_object()),
                                  .udp_checks = xcheck(json_object())};

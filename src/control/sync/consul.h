@@ -17,9 +17,9 @@
 struct publisher;
 struct consul_source;
 
-/* Creates a source with an importer of its own. Borrows `publisher`. */
-struct consul_source *consul_source_new(const struct import_sink *sink, const struct publisher *publisher,
-                                        uint64_t seed);
+/* Creates a source with an importer of its own. Borrows the registry and the publisher. */
+struct consul_source *consul_source_new(const struct import_sink *sink, const struct registry *registry,
+                                        const struct publisher *publisher, uint64_t seed);
 void consul_source_free(struct consul_source *s); /* Accepts NULL. */
 struct import *consul_source_import(const struct consul_source *s);
 /* Applies the next few milliseconds' worth of a listing, from the offset *at, which starts at 0. Returns ERR_MORE if it
@@ -32,6 +32,7 @@ bool consul_source_is_unreadable(const struct consul_source *s, const struct ins
 
 /* One service of a node in a listing. */
 struct consul_entry {
+    const struct registry *registry;
     const struct publisher *publisher;
     json_t *node, *service;
     json_t *worst_checks; /* The worst check by ServiceID, and that of the node itself under "". */

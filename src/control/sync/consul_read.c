@@ -6,6 +6,7 @@
 
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
+#include "control/core/registration.h"
 #include "control/sync/consul.h"
 #include "nameserver/publish/publish.h"
 
@@ -195,5 +196,5 @@ int consul_read(const void *arg, const struct etcd_kv *kv, struct import_instanc
     out->warning = f.warning;
     if (!service_name_is_in_dns(service))
         out->warning = "a service with a dot in its name is not served in DNS";
-    return publish_spec_new(entry->publisher, service, &f.in, &out->spec, e);
+    return registration_spec_new(entry->registry, service, &f.in, &out->spec, e);
 }

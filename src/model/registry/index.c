@@ -1,6 +1,7 @@
 /* Finds the instances of a host, or those that are unwell, without a walk over the whole registry. */
 #include "model/registry/index.h"
 
+#include <arpa/inet.h>
 #include <stdlib.h>
 
 #include "base/array.h"
@@ -10,7 +11,8 @@
 #include "model/registry/override/apply.h"
 #include "model/spec/match.h"
 
-#define NAME_PREFIX_MAX 63 /* Only so much of a name is hashed. */
+#define NAME_PREFIX_MAX 63   /* Only so much of a name is hashed. */
+#define AT_ADDRESS_MAX  1000 /* Instances of one host that a search considers. */
 
 struct index_bucket {
     uint32_t n, cap;
@@ -146,6 +148,27 @@ struct instance *const *registry_host_candidates(const struct registry *r, const
     const struct index_bucket *b = r->by_host[slot_of(r, name)];
     *n = b != NULL ? b->n : 0;
     return b != NULL ? b->items : NULL;
+}
+
+static bool has_address(const struct instance_spec *d, const uint8_t *address, size_t len)
+{
+    if (len == sizeof(d->v4))
+        return d->has_v4 && memcmp(address, d->v4, sizeof(d->v4)) == 0;
+    return d->has_v6 && memcmp(address, d->more->v6, sizeof(d->more->v6)) == 0;
+}
+
+const struct instance *registry_find_at_address(const struct registry *r, const uint8_t *address, size_t len,
+                                                bool (*is_wanted)(const void *arg, const struct instance *i),
+                                                const void *arg)
+{
+    char text[IP_ADDRESS_TEXT_MAX];
+    size_t n;
+    inet_ntop(len == 4 ? AF_INET : AF_INET6, address, text, sizeof(text));
+    struct instance *const *candidates = registry_host_candidates(r, text, &n);
+    for (size_t k = 0; k < MIN(n, AT_ADDRESS_MAX); k++)
+        if (has_address(candidates[k]->spec, address, len) && is_wanted(arg, candidates[k]))
+            return candidates[k];
+    return NULL;
 }
 
 struct instance *index_next_on_host(const struct registry *r, const struct override_host *host,

@@ -59,6 +59,7 @@ struct registry {
     const char *node;                         /* From registry_set_host, like `addresses`; NULL until then. */
     const struct buf *addresses;
     const struct node_list *nodes; /* See registry_set_nodes. */
+    const struct regions *regions; /* See registry_set_regions. */
 };
 
 #endif

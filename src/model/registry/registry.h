@@ -167,8 +167,9 @@ typedef void registry_lend_fn(void *arg, const struct instance *i, const struct 
                               char tags[CHECK_TAGS_SIZE]);
 void registry_set_tag_lender(struct registry *r, registry_lend_fn *fn, void *arg, uint64_t now_ms);
 
-/* Sets the name of this node and the list of its addresses, and makes the resulting state changes due. Borrows both;
- * call it again when the list changes. NULL or an empty list means that they are unknown. Visits every instance. */
+/* Sets the name of this node and the list of its addresses, such as ",10.0.0.5,::1,", and makes the resulting state
+ * changes due. Borrows both; call it again when the list changes. NULL or an empty list means that they are unknown.
+ * Visits every instance. */
 void registry_set_host(struct registry *r, const char *node, const struct buf *addresses, uint64_t now_ms);
 /* Sets a function that returns whether a name of one of the instance's tags or ports chooses it. The
  * registry itself counts only for the name of each service. */
@@ -176,6 +177,11 @@ typedef bool registry_names_fn(const void *arg, const struct instance *i);
 void registry_set_names(struct registry *r, registry_names_fn *fn, const void *arg);
 /* Sets the nodes of the cluster. The list is borrowed, and may be NULL. */
 void registry_set_nodes(struct registry *r, const struct node_list *nodes);
+const struct node_list *registry_nodes(const struct registry *r);
+/* Sets the map that gives new registrations their region (platform/config/regions.h). It is borrowed, and may be NULL. */
+struct regions;
+void registry_set_regions(struct registry *r, const struct regions *regions);
+const struct regions *registry_regions(const struct registry *r);
 
 /* Processes one event and appends its effects to `out`, which the caller clears. Each event with a nonzero request ID
  * gets exactly one EFFECT_REPLY; an invalid request gets an error reply. */
@@ -308,6 +314,11 @@ void registry_walk_host(struct registry_cursor *c, const char *name);
 void registry_walk_unwell(struct registry_cursor *c);
 /* Returns the instances of registry_walk_host as an array of *n, which is valid until the next step. */
 struct instance *const *registry_host_candidates(const struct registry *r, const char *name, size_t *n);
+/* Returns an instance at the IP address of 4 or 16 bytes for which `is_wanted` returns true, or NULL. To bound the
+ * work, it considers only 1,000 of the instances of that host. */
+const struct instance *registry_find_at_address(const struct registry *r, const uint8_t *address, size_t len,
+                                                bool (*is_wanted)(const void *arg, const struct instance *i),
+                                                const void *arg);
 /* Opens `to` at the position of `from`. The caller must close both cursors. */
 void registry_walk_copy(struct registry_cursor *to, const struct registry_cursor *from);
 /* Closes the cursor. */

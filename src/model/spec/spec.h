@@ -126,7 +126,7 @@ struct spec_input {
     const char *address; /* "10.0.0.5", "2001:db8::1", both separated by a comma, or a host name. */
     const char *port;    /* decimal text, 0..65535; 0 means none or unknown. See MAIN_UDP_PORT. */
     uint32_t lease_ms;   /* 0 for permanent. The caller has already applied the default and the limits. */
-    bool is_from_agent;  /* For publish_spec_new: registered through /v1/agent, so the node is always recorded. */
+    bool is_from_agent;  /* For registration_spec_new: registered through /v1/agent, so the node is always recorded. */
     const char *const *tags;
     size_t n_tags;
     const char *check_tags; /* Separated by commas, or NULL. Only for a stored or listed instance. */

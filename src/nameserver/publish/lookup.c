@@ -6,8 +6,6 @@
 
 #include "base/text/ascii.h"
 
-#define AT_ADDRESS_MAX 1000 /* Instances at one address that a search considers. */
-
 /* Converts the labels below the domain to dotted text, with '-' for any '_' that does not start a label. Returns false
  * if the name cannot belong to a service. */
 static bool relative_text(char text[DNS_NAME_MAX], const struct dns_name *name, size_t apex_len)
@@ -337,38 +335,3 @@ bool publish_append_domain(const struct publisher *p, struct dns_name *name)
 }
 
 /* ── the instances at an address ── */
-
-struct address_search {
-    const uint8_t *address;
-    size_t len;
-    bool (*is_wanted)(const void *arg, const struct member *m);
-    const void *arg;
-    size_t n_scanned;
-    const struct member *found;
-};
-
-static bool has_address(const struct instance_spec *d, const uint8_t *address, size_t len)
-{
-    if (len == sizeof(d->v4))
-        return d->has_v4 && memcmp(address, d->v4, sizeof(d->v4)) == 0;
-    return d->has_v6 && memcmp(address, d->more->v6, sizeof(d->more->v6)) == 0;
-}
-
-/* Called for each member with the hash of the address. Returns false to end the search. */
-static bool on_address(void *arg, const struct member *m)
-{
-    struct address_search *s = arg;
-    if (has_address(m->spec, s->address, s->len) && s->is_wanted(s->arg, m))
-        s->found = m;
-    s->n_scanned++;
-    return s->found == NULL && s->n_scanned < AT_ADDRESS_MAX;
-}
-
-const struct member *publish_find_at_address(const struct publisher *p, const uint8_t *address, size_t len,
-                                             bool (*is_wanted)(const void *arg, const struct member *m),
-                                             const void *arg)
-{
-    struct address_search s = {.address = address, .len = len, .is_wanted = is_wanted, .arg = arg};
-    member_index_each(&p->db->members, member_index_hash(address, len, p->db->key), on_address, &s);
-    return s.found;
-}

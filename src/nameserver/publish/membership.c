@@ -64,7 +64,7 @@ static struct publish_membership judge(const struct publisher *p, const struct i
         const struct member_view view = {.list = list, .served = pub_served_members(list, i->service)};
         active = active_types(&view, 0, i, types);
         /* The clients of its own region receive an instance that only other regions outrank. */
-        name.is_outranked = types != 0 && active_types(&view, pub_region_of(p->regions, i->spec), i, types) == 0;
+        name.is_outranked = types != 0 && active_types(&view, regions_of_spec(p->regions, i->spec), i, types) == 0;
     }
     struct publish_membership m = {.reason = instance_reason(i, name)};
     if (served_rules[m.reason].is_in_name && types != 0)

@@ -242,11 +242,10 @@ void pub_nodes_note_label(struct publisher *p, const struct pub_name *head, cons
         registry_review_name(p->registry, label);
 }
 
-void publish_nodes(struct publisher *p, const struct node_list *nodes, const struct buf *own_addresses)
+void publish_nodes(struct publisher *p, const struct node_list *nodes)
 {
     struct snapshot *snap = publisher_snapshot(p);
     p->nodes = nodes;
-    p->own_addresses = own_addresses;
     p->serial.is_outdated = true;
     p->zone_version++;
     if (snap != NULL)

@@ -46,7 +46,7 @@ static bool is_in_region(const struct candidates *c, const struct instance *i)
 {
     if (c->region == 0)
         return true;
-    uint8_t region = pub_region_of(c->regions, i->spec);
+    uint8_t region = regions_of_spec(c->regions, i->spec);
     return region == 0 || region == c->region;
 }
 

@@ -76,8 +76,7 @@ struct publisher {
     struct answer_db *db;
     struct registry *registry;
     uint64_t key;
-    const struct node_list *nodes; /* From publish_nodes, like own_addresses; NULL on a standalone server. */
-    const struct buf *own_addresses;
+    const struct node_list *nodes;             /* From publish_nodes; NULL on a standalone server. */
     const struct zone *zones[CONFIG_LIST_MAX]; /* From publish_domain.zone, by the number of the domain. */
     struct zone_names *zone_names;             /* Built from `zones`. */
     struct zone_names *obsolete;               /* A list of those that have yet to be retired. */
@@ -216,8 +215,6 @@ bool pub_service_label_of(const struct snapshot_domain *d, const struct dns_name
 bool pub_is_in_own_subdomain(const struct publisher *p, const struct dns_name *name);
 
 /* regions.c: answers that depend on the client's region. */
-/* Returns the number of the instance's region, or 0 if it has none. `r` may be NULL. */
-uint8_t pub_region_of(const struct regions *r, const struct instance_spec *d);
 /* Returns the region of a client's address, or else this server's. Returns 0 if there is none or `r` is NULL. */
 uint8_t pub_region_of_client(const struct regions *r, const uint8_t *address, size_t len);
 /* Updates the name's common region and its weights per region for a slot that replaces `old` in its draft. Either may

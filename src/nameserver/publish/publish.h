@@ -120,16 +120,8 @@ bool publish_has_spillover(const struct service *s, size_t region);
 /* Returns the number of services that spill over from a region, which is a zero-based index. */
 uint64_t publish_spillover_count(const struct publisher *p, size_t region);
 
-/* Publishes NAME.node.DOMAIN for each listed node; call it again when the list changes. Borrows both arguments.
- * `own_addresses` has this host's IP addresses between commas, as in ",10.0.0.5,::1,". */
-void publish_nodes(struct publisher *p, const struct node_list *nodes, const struct buf *own_addresses);
-
-/* Wraps spec_new for an instance that registers with this server. If neither its attributes nor its address give
- * a region, the instance keeps its previous region or gets this server's. In a cluster, NODE, BOUND and OWN_ADDRESS
- * are inferred unless `in` names a node, or "" for none. May modify `in`. Returns ERR_BLOCKED for an
- * attribute that another node would not know. */
-int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in, struct instance_spec **out,
-                     struct err *e) MUST_CHECK;
+/* Publishes NAME.node.DOMAIN for each listed node; call it again when the list changes. Borrows the list. */
+void publish_nodes(struct publisher *p, const struct node_list *nodes);
 
 /* Arguments of publish_pick. */
 struct pick_request {
@@ -179,12 +171,6 @@ const struct instance *publish_lookup_next(struct publish_lookup *lookup);
 /* Returns why the name does or does not have an instance that publish_lookup_next has returned. */
 enum served_reason publish_lookup_reason(const struct publisher *p, const struct publish_lookup *name,
                                          const struct instance *i);
-
-/* Returns a member at the IP address of 4 or 16 bytes for which `is_wanted` returns true, or NULL. To bound the work,
- * it considers only about 1,000 of those at the address. */
-const struct member *publish_find_at_address(const struct publisher *p, const uint8_t *address, size_t len,
-                                             bool (*is_wanted)(const void *arg, const struct member *m),
-                                             const void *arg);
 
 /* What a name has of one instance. */
 struct publish_membership {

@@ -15,25 +15,11 @@
 #define REPLAN_MS       60000 /* Interval at which a baseline can decay. */
 #define SLOTS_PER_VISIT 8     /* Assigning regions to so many slots takes about as long as one list edit. */
 
+_Static_assert(CONFIG_REGIONS_MAX <= SPILLOVER_REGIONS_MAX, "all regions are in a plan");
+
 static const struct member_filter any_member = {.members.states = MEMBER_ANY_STATE};
 
 /* ── regions of instances ── */
-
-/* An explicit region attribute takes precedence over the region of the instance's address. */
-uint8_t pub_region_of(const struct regions *r, const struct instance_spec *d)
-{
-    if (r == NULL)
-        return 0;
-    const char *name = attribute_text(d, ATTRIBUTE_REGION);
-    if (name != NULL)
-        return regions_find(r, name);
-    uint8_t region = 0;
-    if (d->has_v4)
-        region = regions_at(r, d->v4, sizeof(d->v4));
-    if (region == 0 && d->has_v6)
-        region = regions_at(r, d->more->v6, sizeof(d->more->v6));
-    return region;
-}
 
 uint8_t pub_region_of_client(const struct regions *r, const uint8_t *address, size_t len)
 {
@@ -47,7 +33,7 @@ uint8_t pub_region_of_client(const struct regions *r, const uint8_t *address, si
 
 const char *publish_region_of(const struct publisher *p, const struct instance *i)
 {
-    uint8_t region = pub_region_of(p->regions, i->spec);
+    uint8_t region = regions_of_spec(p->regions, i->spec);
     if (region == 0)
         return NULL;
     return p->regions->list[region - 1].name;
@@ -112,7 +98,7 @@ void pub_regions_count(const struct publisher *p, struct pub_name *n, member_slo
 member_slot pub_slot_with_region(const void *regions, member_slot slot)
 {
     const struct member *m = slot_member(slot);
-    uint8_t region = pub_region_of(regions, m->spec);
+    uint8_t region = regions_of_spec(regions, m->spec);
     uint8_t flags = slot_flags(slot) & (uint8_t)~MEMBER_REGIONAL;
     if (region != 0 || spec_extra(m->spec)->n_addresses > 0)
         flags |= MEMBER_REGIONAL;
@@ -167,7 +153,7 @@ void pub_regions_deregistered(struct publisher *p, const struct instance *i)
     const struct member *m = i->publish;
     if (m == NULL)
         return;
-    uint8_t region = pub_region_of(p->regions, m->spec);
+    uint8_t region = regions_of_spec(p->regions, m->spec);
     if (region != 0)
         pub_member_names(p, member_slot_new(m, 0, region), false, lower_baseline);
 }

@@ -34,7 +34,7 @@ void targets_add(struct targets *s, const struct instance *i, struct ip_endpoint
     s->items[s->n++] = (struct name_target){.instance = i,
                                             .at = at,
                                             .priority = s->has_standbys ? 0 : instance_priority(i),
-                                            .region = pub_region_of(s->publisher->regions, i->spec),
+                                            .region = regions_of_spec(s->publisher->regions, i->spec),
                                             .weight = MAX(instance_srv_weight(i) * HOST_WEIGHT_UNIT / n_addresses, 1)};
 }
 

@@ -9,10 +9,8 @@
 #include <string.h>
 
 #include "base/xalloc.h"
-#include "nameserver/answer/db/spillover.h"
 #include "base/minmax.h"
-
-_Static_assert(CONFIG_REGIONS_MAX <= SPILLOVER_REGIONS_MAX, "all regions are in a plan");
+#include "model/spec/attribute.h"
 
 struct subnet {
     struct region_key first;
@@ -299,6 +297,22 @@ uint8_t regions_find(const struct regions *r, const char *folded)
     if (found == NULL)
         return 0;
     return (uint8_t)(found - r->list + 1);
+}
+
+/* An explicit region attribute takes precedence over the region of the instance's address. */
+uint8_t regions_of_spec(const struct regions *r, const struct instance_spec *d)
+{
+    if (r == NULL)
+        return 0;
+    const char *name = attribute_text(d, ATTRIBUTE_REGION);
+    if (name != NULL)
+        return regions_find(r, name);
+    uint8_t region = 0;
+    if (d->has_v4)
+        region = regions_at(r, d->v4, sizeof(d->v4));
+    if (region == 0 && d->has_v6)
+        region = regions_at(r, d->more->v6, sizeof(d->more->v6));
+    return region;
 }
 
 bool regions_have_same_numbers(const struct regions *a, const struct regions *b)

@@ -78,6 +78,8 @@ uint8_t regions_at_scope(const struct regions *r, const uint8_t *address, size_t
 /* Returns true if EDNS Client Subnet options from this resolver address are trusted. */
 bool regions_is_trusted(const struct regions *r, const uint8_t *resolver, size_t len);
 uint8_t regions_find(const struct regions *r, const char *folded); /* Returns the region's number, or 0. */
+/* Returns the number of the instance's region, or 0 if it has none. `r` may be NULL. */
+uint8_t regions_of_spec(const struct regions *r, const struct instance_spec *d);
 /* Returns the instance's address for clients in region `client` (may be 0), or NULL to use its default address. */
 const struct region_address *regions_address(const struct regions *r, const struct instance_spec *d, uint8_t client);
 /* Returns true if both maps assign the same numbers to the same region names. Either may be NULL. */

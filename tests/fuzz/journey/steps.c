@@ -231,7 +231,7 @@ static void import_from_consul(struct server *s, struct choices *c, struct buf *
     size_t at = 0;
     spell(c, s->registry, consul_listing, text);
     print_comment("import from Consul", buf_cstr(text));
-    struct consul_source *source = consul_source_new(&sink, s->publisher, 1);
+    struct consul_source *source = consul_source_new(&sink, s->registry, s->publisher, 1);
     while (consul_source_apply(source, buf_cstr(text), text->len, &at, &e) == ERR_MORE)
         continue;
     consul_source_free(source);

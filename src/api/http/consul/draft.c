@@ -7,6 +7,7 @@
 
 #include "base/text/ascii.h"
 #include "base/text/number.h"
+#include "control/core/registration.h"
 
 #define DECODE_FAILED "Request decode failed"
 
@@ -249,7 +250,7 @@ static int restrict_inherited_checks(struct consul_draft *d, const struct http_c
     return 0;
 }
 
-/* Sets the node and the host that the spec records as its origin. In a cluster, publish_spec_new infers a NULL
+/* Sets the node and the host that the spec records as its origin. In a cluster, registration_spec_new infers a NULL
  * in->node; "" means that the instance has no node. */
 static void set_origin(const struct consul_draft *d, const struct http_call *call, struct spec_input *in)
 {
@@ -342,5 +343,5 @@ int consul_draft_build(struct consul_draft *d, const struct http_call *call, str
         in.credential = access_credential(&call->access);
     set_origin(d, call, &in);
     in.lease_ms = d->is_copy ? d->old->spec->lease_ms : 0;
-    return publish_spec_new(server->deps->publisher, d->service, &in, out, &d->error);
+    return registration_spec_new(server->deps->registry, d->service, &in, out, &d->error);
 }

@@ -390,7 +390,8 @@ static int follow(struct consul_import *m, const struct module_settings *setting
     if (m->source == NULL) {
         const struct import_sink sink = {
             .arg = m, .add = on_add, .withdraw = on_withdraw, .report = on_skipped, .wake = on_wake};
-        m->source = consul_source_new(&sink, core_deps(m->deps.core)->publisher, random_u64());
+        m->source = consul_source_new(&sink, core_deps(m->deps.core)->registry, core_deps(m->deps.core)->publisher,
+                                      random_u64());
         m->reconciler.import = consul_source_import(m->source);
         set_state(m, CONSUL_UNKNOWN);
         registry_set_tag_lender(m->registry, lend_tags, m, m->deps.time->now_ms);

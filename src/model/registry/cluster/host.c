@@ -8,13 +8,13 @@
 #include "model/registry/entry.h"
 #include "model/registry/private.h"
 
-bool address_list_has(const struct buf *addresses, const struct instance_spec *d)
+bool registry_has_address(const struct registry *r, const struct instance_spec *d)
 {
     char address[ADDRESS_TEXT_MAX], item[ADDRESS_TEXT_MAX + 2];
-    if (addresses->len == 0)
+    if (r->addresses == NULL || r->addresses->len == 0)
         return false;
     size_t len = (size_t)snprintf(item, sizeof(item), ",%s,", spec_target(d, NULL, address));
-    return memmem(addresses->data, addresses->len, item, len) != NULL;
+    return memmem(r->addresses->data, r->addresses->len, item, len) != NULL;
 }
 
 bool spec_needs_own_address(const struct instance_spec *d)
@@ -30,5 +30,5 @@ bool instance_has_lost_address(const struct instance *i, const struct instance_s
     if (r->addresses == NULL || r->addresses->len == 0)
         return false;
     bool is_bound_here = strcmp(attribute_text(d, ATTRIBUTE_NODE), r->node) == 0;
-    return is_bound_here && !address_list_has(r->addresses, d);
+    return is_bound_here && !registry_has_address(r, d);
 }

@@ -4,13 +4,12 @@
 #ifndef MODEL_REGISTRY_CLUSTER_HOST_H
 #define MODEL_REGISTRY_CLUSTER_HOST_H
 
-#include "base/buf.h"
 #include "model/registry/registry.h"
 
 #define LOST_ADDRESS_REASON "the node of this instance no longer has its address"
 
-/* Returns whether `addresses`, a list such as ",10.0.0.5,::1,", contains the address of the spec. */
-bool address_list_has(const struct buf *addresses, const struct instance_spec *d);
+/* Returns whether the address of the spec is one of this host's; see registry_set_host. */
+bool registry_has_address(const struct registry *r, const struct instance_spec *d);
 
 /* Returns whether the spec is host-bound and has OWN_ADDRESS. */
 bool spec_needs_own_address(const struct instance_spec *d);

@@ -7,6 +7,7 @@
 
 #include <cmocka.h>
 
+#include "control/core/registration.h"
 #include "tests/lib/c/dns_fixture.h"
 
 #define COMPLETE(...) complete((struct spec_input){.id = "a", .port = "80", __VA_ARGS__})
@@ -43,7 +44,8 @@ static int teardown(void **state)
 static void join_cluster(void)
 {
     nodes = (struct node_list){.self = &self, .find = find_node, .feature_level = FEATURE_LEVEL_OWN};
-    publish_nodes(f.publisher, &nodes, &own_addresses);
+    registry_set_nodes(f.registry, &nodes);
+    registry_set_host(f.registry, self.name, &own_addresses, 0);
 }
 
 /* Returns the node of the new spec or "none", followed by its flags. Returns the message if it is refused. */
@@ -52,7 +54,7 @@ static const char *complete(struct spec_input in)
     static char text[64];
     static struct err e;
     struct instance_spec *spec;
-    if (publish_spec_new(f.publisher, "web", &in, &spec, &e) != 0)
+    if (registration_spec_new(f.registry, "web", &in, &spec, &e) != 0)
         return e.text;
     const char *node = attribute_text(spec, ATTRIBUTE_NODE);
     snprintf(text, sizeof(text), "%s%s%s", node != NULL ? node : "none", spec_is_bound(spec) ? " bound" : "",
@@ -98,7 +100,7 @@ static void first_instance_of_a_service_gets_the_region_of_the_server(void **sta
     dns_fixture_configure(&f, &o);
     struct spec_input in = {.address = "10.0.0.9", .port = "80"};
     struct instance_spec *spec;
-    assert_int_equal(publish_spec_new(f.publisher, "web", &in, &spec, NULL), 0);
+    assert_int_equal(registration_spec_new(f.registry, "web", &in, &spec, NULL), 0);
     assert_string_equal(attribute_text(spec, ATTRIBUTE_REGION), "eu");
     spec_unref(spec);
 }

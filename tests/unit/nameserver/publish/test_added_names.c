@@ -60,7 +60,7 @@ static void configure(const struct dns_fixture_options *o)
 
 static void update_nodes(void)
 {
-    publish_nodes(f.publisher, &nodes, NULL);
+    publish_nodes(f.publisher, &nodes);
     assert_int_equal(dns_fixture_flush(&f), 0);
 }
 

@@ -10,6 +10,7 @@
 
 #include "base/array.h"
 #include "base/rng.h"
+#include "control/core/registration.h"
 #include "dns/reverse.h"
 #include "tests/lib/c/dns_fixture.h"
 #include "tests/lib/c/heap.h"
@@ -41,9 +42,8 @@ static int teardown(void **state)
 
 static void join_cluster(void)
 {
-    static const struct buf no_addresses;
     registry_set_nodes(f.registry, &nodes);
-    publish_nodes(f.publisher, &nodes, &no_addresses);
+    publish_nodes(f.publisher, &nodes);
 }
 
 static void store(struct instance_spec *d)
@@ -82,7 +82,7 @@ static void add(struct agent a)
     if (a.is_simultaneous)
         assert_int_equal(spec_new(&in, &spec_default_limits, &d, NULL), 0);
     else
-        assert_int_equal(publish_spec_new(f.publisher, "web", &in, &d, NULL), 0);
+        assert_int_equal(registration_spec_new(f.registry, "web", &in, &d, NULL), 0);
     store(d);
     spec_unref(d);
 }

@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "base/rng.h"
+#include "control/core/registration.h"
 #include "dns/wire.h"
 #include "tests/lib/c/dns_fixture.h"
 #include "tests/lib/c/heap.h"
@@ -517,7 +518,7 @@ static void expect_region(const char *id, const char *address, const char *decla
 {
     struct spec_input in = {.id = id, .address = address, .port = "80", .region = declared};
     struct instance_spec *d;
-    assert_int_equal(publish_spec_new(f.publisher, "web", &in, &d, NULL), 0);
+    assert_int_equal(registration_spec_new(f.registry, "web", &in, &d, NULL), 0);
     const char *name = attribute_text(d, ATTRIBUTE_REGION);
     assert_string_equal(name != NULL ? name : "none", region);
     spec_unref(d);
