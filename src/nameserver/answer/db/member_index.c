@@ -1,22 +1,17 @@
-/* Implements the hash index that finds an instance by its DNS name or its IP address.
+/* Implements the hash index that finds an instance by its DNS name.
  *
  * The index uses open addressing, in blocks that grow by three fifths. Entries never move while readers can see them:
- * removal leaves a tombstone, and a full block is replaced by a copy.
- *
- * Thousands of instances may share one address. Stored inline, they would lengthen the probe sequences of other
- * keys, so they move to an overflow block keyed by a hash of their registration order. */
+ * removal leaves a tombstone, and a full block is replaced by a copy. */
 #include "nameserver/answer/db/member_index.h"
 
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "nameserver/answer/db/members.h"
 #include "base/hash.h"
 #include "base/must.h"
 
 #define KEY_BITS     19 /* Hash bits stored in a word; the other bits select the shard. */
 #define POINTER_BITS 45 /* A 48-bit pointer without its 3 low bits; malloc aligns to 16 bytes. */
-#define IS_OVERFLOW  1U /* The unused lowest pointer bit marks a pointer to an overflow block. */
 #define EMPTY        0
 #define TOMBSTONE    1
 #define SHRINK_MIN   64 /* Blocks of at least this many words shrink when seven eighths empty. */
@@ -31,12 +26,12 @@ struct index_block {
 
 /* ── packing a key and a pointer into a word ── */
 
-/* Packs a key, a 16-byte-aligned pointer and `flags` (0 or IS_OVERFLOW) into one word of the table. */
-static uint64_t word_of(uint32_t key, const void *to, unsigned flags)
+/* Packs a key and a 16-byte-aligned pointer into one word of the table. */
+static uint64_t word_of(uint32_t key, const void *to)
 {
     uint64_t pointer = (uintptr_t)to;
     must((pointer & 15) == 0 && pointer >> (POINTER_BITS + 3) == 0);
-    return (uint64_t)key << POINTER_BITS | pointer >> 3 | flags;
+    return (uint64_t)key << POINTER_BITS | pointer >> 3;
 }
 
 static uint32_t key_of(uint64_t word)
@@ -46,7 +41,7 @@ static uint32_t key_of(uint64_t word)
 
 static void *pointer_of(uint64_t word)
 {
-    uint64_t bits = word & ((UINT64_C(1) << POINTER_BITS) - 1) & ~(uint64_t)IS_OVERFLOW;
+    uint64_t bits = word & ((UINT64_C(1) << POINTER_BITS) - 1);
     return (void *)(uintptr_t)(bits << 3);
 }
 
@@ -54,12 +49,6 @@ static void *pointer_of(uint64_t word)
 static bool is_live(uint64_t word)
 {
     return word > TOMBSTONE;
-}
-
-/* Returns true if a live word points to an overflow block rather than to a member. */
-static bool is_overflow(uint64_t word)
-{
-    return (word & IS_OVERFLOW) != 0;
 }
 
 static uint64_t load(const _Atomic uint64_t *word)
@@ -165,80 +154,12 @@ static struct index_block *block_remove(struct index_block *b, _Atomic uint64_t 
     return block_copy(b, b->n_live, batch);
 }
 
-/* ── overflow blocks ── */
-
-/* Returns the member's word in an overflow block, whose key is a hash of its registration order. */
-static uint64_t overflow_word(const struct member *m)
-{
-    uint32_t key = (uint32_t)((uint64_t)m->order * HASH_C1 >> (64 - KEY_BITS));
-    return word_of(key, m, 0);
-}
-
-/* Makes a word of a shard point to an overflow block, under the same key. */
-static void link_overflow(_Atomic uint64_t *word, const struct index_block *overflow)
-{
-    atomic_store_explicit(word, word_of(key_of(load(word)), overflow, IS_OVERFLOW), memory_order_release);
-}
-
-/* Adds a member to the overflow block that `word` points to. The block may be replaced by a larger one. */
-static void overflow_add(_Atomic uint64_t *word, const struct member *m, struct retire_batch *batch)
-{
-    struct index_block *overflow = block_reserve(pointer_of(load(word)), batch);
-    block_insert(overflow, overflow_word(m));
-    link_overflow(word, overflow);
-}
-
-/* Replaces `old` by `next` in the overflow block that `word` points to, or removes it if `next` is NULL. Returns false
- * if the block became empty and was retired. */
-static bool overflow_replace(_Atomic uint64_t *word, const struct member *old, const struct member *next,
-                             struct retire_batch *batch)
-{
-    struct index_block *overflow = pointer_of(load(word));
-    uint64_t wanted = overflow_word(old);
-    struct index_cursor probe = probe_begin(overflow, key_of(wanted));
-    _Atomic uint64_t *found;
-    do {
-        found = probe_next(&probe);
-        must(found != NULL);
-    } while (load(found) != wanted);
-    if (next != NULL) {
-        atomic_store_explicit(found, overflow_word(next), memory_order_release);
-        return true;
-    }
-    overflow = block_remove(overflow, found, batch);
-    if (overflow == NULL)
-        return false;
-    link_overflow(word, overflow);
-    return true;
-}
-
-/* Moves the inline entries of one hash to a new overflow block. The first entry becomes the pointer to it. */
-static void overflow_create(struct index_block *b, _Atomic uint64_t *const matches[MEMBER_INDEX_INLINE_MAX])
-{
-    struct index_block *overflow = block_copy(NULL, MEMBER_INDEX_INLINE_MAX + 1, NULL);
-    for (int k = 0; k < MEMBER_INDEX_INLINE_MAX; k++)
-        block_insert(overflow, overflow_word(pointer_of(load(matches[k]))));
-    link_overflow(matches[0], overflow);
-    for (int k = 1; k < MEMBER_INDEX_INLINE_MAX; k++)
-        atomic_store_explicit(matches[k], TOMBSTONE, memory_order_release);
-    b->n_live -= MEMBER_INDEX_INLINE_MAX - 1;
-}
-
 /* ── public interface ── */
 
 void member_index_fini(struct member_index *a)
 {
-    for (size_t s = 0; s < MEMBER_INDEX_SHARDS; s++) {
-        struct index_block *b = atomic_load_explicit(&a->shards[s], memory_order_relaxed);
-        if (b == NULL)
-            continue;
-        for (uint32_t i = 0; i < b->cap; i++) {
-            uint64_t word = load(&b->words[i]);
-            if (is_live(word) && is_overflow(word))
-                free(pointer_of(word));
-        }
-        free(b);
-    }
+    for (size_t s = 0; s < MEMBER_INDEX_SHARDS; s++)
+        free(atomic_load_explicit(&a->shards[s], memory_order_relaxed));
 }
 
 uint32_t member_index_hash(const void *bytes, size_t len, uint64_t key)
@@ -255,28 +176,9 @@ void member_index_add(struct member_index *a, uint32_t hash, const struct member
 {
     _Atomic(struct index_block *) *shard = &a->shards[hash >> KEY_BITS];
     struct index_block *b = atomic_load_explicit(shard, memory_order_relaxed);
-    uint64_t added = word_of(key_in_shard(hash), m, 0);
-
-    _Atomic uint64_t *matches[MEMBER_INDEX_INLINE_MAX];
-    size_t n = 0;
-    struct index_cursor probe = probe_begin(b, key_in_shard(hash));
-    for (_Atomic uint64_t *word = probe_next(&probe); word != NULL; word = probe_next(&probe)) {
-        if (is_overflow(load(word))) {
-            overflow_add(word, m, batch);
-            return;
-        }
-        matches[n++] = word;
-    }
-
-    if (n == MEMBER_INDEX_INLINE_MAX) {
-        overflow_create(b, matches);
-        overflow_add(matches[0], m, batch);
-        return;
-    }
-
     b = block_reserve(b, batch);
     atomic_store_explicit(shard, b, memory_order_release);
-    block_insert(b, added);
+    block_insert(b, word_of(key_in_shard(hash), m));
 }
 
 void member_index_replace(struct member_index *a, uint32_t hash, const struct member *old, const struct member *next,
@@ -289,31 +191,12 @@ void member_index_replace(struct member_index *a, uint32_t hash, const struct me
     do {
         word = probe_next(&probe);
         must(word != NULL);
-    } while (!is_overflow(load(word)) && pointer_of(load(word)) != old);
+    } while (pointer_of(load(word)) != old);
 
-    if (is_overflow(load(word))) {
-        bool has_members = overflow_replace(word, old, next, batch);
-        if (has_members)
-            return;
-    } else if (next != NULL) {
-        atomic_store_explicit(word, word_of(key_in_shard(hash), next, 0), memory_order_release);
-        return;
-    }
-    atomic_store_explicit(shard, block_remove(b, word, batch), memory_order_release);
-}
-
-/* Calls `each` for the members of an overflow block. Returns false if the callback stopped the iteration. */
-static bool overflow_each(const struct index_block *overflow, bool (*each)(void *arg, const struct member *m),
-                          void *arg)
-{
-    for (uint32_t i = 0; i < overflow->cap; i++) {
-        uint64_t word = load(&overflow->words[i]);
-        if (!is_live(word))
-            continue;
-        if (!each(arg, pointer_of(word)))
-            return false;
-    }
-    return true;
+    if (next != NULL)
+        atomic_store_explicit(word, word_of(key_in_shard(hash), next), memory_order_release);
+    else
+        atomic_store_explicit(shard, block_remove(b, word, batch), memory_order_release);
 }
 
 static struct index_block *block_of(const struct member_index *a, uint32_t hash)
@@ -329,12 +212,7 @@ void member_index_each(const struct member_index *a, uint32_t hash, bool (*each)
         uint64_t word = load(found);
         if (word == TOMBSTONE) /* The control thread has removed the entry since probe_next read it. */
             continue;
-        bool wants_more;
-        if (is_overflow(word))
-            wants_more = overflow_each(pointer_of(word), each, arg);
-        else
-            wants_more = each(arg, pointer_of(word));
-        if (!wants_more)
+        if (!each(arg, pointer_of(word)))
             return;
     }
 }
@@ -356,7 +234,7 @@ size_t member_index_guess(const struct member_index *a, const uint32_t *hashes, 
         if (found == NULL)
             continue;
         uint64_t word = load(found);
-        if (word != TOMBSTONE && !is_overflow(word))
+        if (word != TOMBSTONE)
             out[n_found++] = pointer_of(word);
     }
     return n_found;

@@ -1,10 +1,8 @@
-/* Defines the hash index that finds an instance by its DNS name, ID.SERVICE, or by its IP address
- * (publish_find_at_address). Instance names are too numerous for the name table; here each key takes 11 to 13 bytes in
- * a large index.
+/* Defines the hash index that finds an instance by its DNS name, ID.SERVICE. Instance names are too numerous for the
+ * name table; here each takes 11 to 13 bytes in a large index.
  *
  *     hash ─► shard (13 bits) ─► words: [ other 19 hash bits | pointer 45 ] [..] [..]   linear probing
  *                                                               └─► a member
- *     more than MEMBER_INDEX_INLINE_MAX members with one hash:  └─► an overflow block of words
  *
  * False positives occur with probability n / 2^32, so the caller must compare the keys of the members found. Only the
  * control thread writes; readers take no lock. */
@@ -18,8 +16,7 @@
 
 #include "base/rcu_retire.h"
 
-#define MEMBER_INDEX_SHARDS     8192
-#define MEMBER_INDEX_INLINE_MAX 8
+#define MEMBER_INDEX_SHARDS 8192
 
 struct member;
 struct index_block;
@@ -30,16 +27,15 @@ struct member_index {
 
 /* Frees the index's memory. All readers must have stopped. */
 void member_index_fini(struct member_index *a);
-/* Hashes a binary address, or two normalised labels in wire format, for the functions below. */
+/* Hashes two normalised labels in wire format, for the functions below. */
 uint32_t member_index_hash(const void *bytes, size_t len, uint64_t key);
 /* Adds an entry. Replaced blocks go to `batch`. */
 void member_index_add(struct member_index *a, uint32_t hash, const struct member *m, struct retire_batch *batch);
-/* Replaces the entry of `old` by `next`, which has the same `order`, so that readers always find one of them. Removes
+/* Replaces the entry of `old` by `next`, so that readers always find one of them. Removes
  * the entry if `next` is NULL. Replaced blocks go to `batch`. */
 void member_index_replace(struct member_index *a, uint32_t hash, const struct member *old, const struct member *next,
                           struct retire_batch *batch);
-/* Calls `each` for every member with this hash, in unspecified order, until it returns false. Workers may call this.
- * While a hash is moved to an overflow block, they may miss some of its members or see some twice. */
+/* Calls `each` for every member with this hash, in unspecified order, until it returns false. Workers may call this. */
 void member_index_each(const struct member_index *a, uint32_t hash, bool (*each)(void *arg, const struct member *m),
                        void *arg);
 /* Stores the most likely member for each of `n` hashes in `out`, if it has one, and returns their number. The lookups

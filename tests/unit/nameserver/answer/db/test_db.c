@@ -363,8 +363,8 @@ static void member_index_stops_guesses_and_shrinks(void **state)
         assert_int_equal(left, 0);
     }
     const struct member *guesses[4];
-    assert_int_equal(member_index_guess(index, (const uint32_t[]){SHARED, ABSENT, SINGLE, UINT32_MAX}, 4, guesses), 1);
-    assert_ptr_equal(guesses[0], single);
+    assert_int_equal(member_index_guess(index, (const uint32_t[]){SHARED, ABSENT, SINGLE, UINT32_MAX}, 4, guesses), 2);
+    assert_ptr_equal(guesses[1], single);
 
     for (uint32_t i = 2; i < N; i++)
         member_index_replace(index, SHARED, (void *)&memory[i], NULL, &batch);
