@@ -106,8 +106,13 @@ libcli_a_SOURCES = \
 	src/cli/input/suggest.h \
 	src/cli/json.c \
 	src/cli/json.h \
+	src/cli/list/checks.c \
+	src/cli/list/hosts.c \
+	src/cli/list/instances.c \
 	src/cli/list/owners.c \
 	src/cli/list/owners.h \
+	src/cli/list/services.c \
+	src/cli/list/tables.h \
 	src/cli/overrides.c \
 	src/cli/overrides.h \
 	src/cli/packed.c \
