@@ -6,7 +6,7 @@
  *                                                            drain ──► wait for DNS caches ──► forward the signal
  *
  * The child may exit at any time, even before its port opens. If the server is unreachable or rejects the
- * registration, the child keeps running and the registration is retried (cli/register/keepalive.c). If --wait-port ends or
+ * registration, the child keeps running and the registration is retried (keepalive.c). If --wait-port ends or
  * the first registration is invalid, the child is terminated and the command fails. */
 #include <stdio.h>
 #include <unistd.h>

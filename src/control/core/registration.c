@@ -160,7 +160,7 @@ static const char *default_region(const struct registry *r, const char *service,
 
 /* ── the host of an instance ── */
 
-/* Returns true if the instance comes from another host than the spec `arg` or, if its host is unknown, another author. */
+/* Returns true if `i` comes from another host than the spec `arg` or, if its host is unknown, another author. */
 static bool is_foreign(const void *arg, const struct instance *i)
 {
     const struct instance_spec *d = arg;

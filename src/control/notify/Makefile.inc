@@ -23,6 +23,7 @@ libnotify_a_SOURCES = \
 
 noinst_LIBRARIES += libnotify_io.a
 libnotify_io_a_SOURCES = \
+	src/control/notify/io/alerting.h \
 	src/control/notify/io/module.c \
 	src/control/notify/io/module.h \
 	src/control/notify/io/notifier.c \
@@ -32,6 +33,9 @@ libnotify_io_a_SOURCES = \
 	src/control/notify/io/private.h \
 	src/control/notify/io/robots.c \
 	src/control/notify/io/robots.h \
+	src/control/notify/io/role.c \
+	src/control/notify/io/saved_state.c \
+	src/control/notify/io/self_checks.c \
 	src/control/notify/io/smtp.c \
 	src/control/notify/io/transcript.c \
 	src/control/notify/io/transfer.c \

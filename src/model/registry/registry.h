@@ -178,7 +178,7 @@ void registry_set_names(struct registry *r, registry_names_fn *fn, const void *a
 /* Sets the nodes of the cluster. The list is borrowed, and may be NULL. */
 void registry_set_nodes(struct registry *r, const struct node_list *nodes);
 const struct node_list *registry_nodes(const struct registry *r);
-/* Sets the map that gives new registrations their region (platform/config/regions.h). It is borrowed, and may be NULL. */
+/* Sets the map that gives new registrations their region (platform/config/regions.h). Borrowed; may be NULL. */
 struct regions;
 void registry_set_regions(struct registry *r, const struct regions *regions);
 const struct regions *registry_regions(const struct registry *r);
