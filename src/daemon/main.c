@@ -86,13 +86,16 @@ static void log_out_of_memory(void)
     finish_log();
 }
 
-/* The default ports, socket and store are those of an installed server, so an ordinary user fails at each in turn. */
+/* The default ports, socket and store are those of an installed server, so an ordinary user would fail at each in
+ * turn. They do not fall back to other values, because a server with an empty store would then start unnoticed. */
 static void log_start_failure(const struct options *o, const struct err *e)
 {
     bool is_ordinary_user = geteuid() != 0 && privileges_default_user() == NULL;
     if (is_ordinary_user && !o->has_config_path && !o->source.is_dev)
         log_event(LOG_LEVEL_ERROR, "start_failed", "reason", e->text, "fix",
-                  "for a trial that needs no root and stores nothing, run rollcalld --dev", NULL);
+                  "without root, set [dns] listen = 127.0.0.1:5300, [registry] listen = 127.0.0.1:5380 and [server] "
+                  "state_dir to a directory of your own; for a trial that stores nothing, run rollcalld --dev",
+                  NULL);
     else
         log_event(LOG_LEVEL_ERROR, "start_failed", "reason", e->text, NULL);
 }

@@ -180,13 +180,15 @@ static int open_listeners(struct server *s, struct inherited *inherited, struct 
 {
     const struct config *c = s->inputs->config;
     const struct config_http *http = http_config(c);
+    const struct listen_option plain = {"[http] listen", http->listen, http->n_listen};
+    const struct listen_option tls = {"[http] tls_listen", http->tls_listen, http->n_tls_listen};
     int rc = sockets_open(c, s->n_workers, inherited, &s->sockets, e);
     if (rc != 0)
         return rc;
-    rc = sockets_open_list(http->listen, http->n_listen, c->server.user, inherited, &s->sockets.http, e);
+    rc = sockets_open_list(&plain, c->server.user, inherited, &s->sockets.http, e);
     if (rc != 0)
         return rc;
-    return sockets_open_list(http->tls_listen, http->n_tls_listen, c->server.user, inherited, &s->sockets.http_tls, e);
+    return sockets_open_list(&tls, c->server.user, inherited, &s->sockets.http_tls, e);
 }
 
 int server_open_sockets(struct server *s, bool replaces, struct err *e)

@@ -37,6 +37,13 @@ static void make_pairs(struct sockets *s, size_t i, unsigned n_workers, struct i
     }
 }
 
+/* Begins the message in `e` with the option that has the address, since the address may be a default. */
+static int blame_option(const char *option, struct err *e)
+{
+    const struct err cause = *e;
+    return err_set(e, cause.code, "%s: %s", option, cause.text);
+}
+
 /* Opens or inherits the workers' sockets for each address in [dns] listen. After an error, the caller closes them. */
 static int open_dns(const struct config *c, unsigned n_workers, struct inherited *inherited, struct sockets *s,
                     struct err *e)
@@ -45,9 +52,8 @@ static int open_dns(const struct config *c, unsigned n_workers, struct inherited
         s->dns[i] = c->dns.listen[i];
         s->n_dns++;
         make_pairs(s, i, n_workers, inherited);
-        int rc = listen_open_pairs(&s->dns[i], s->pairs[i], s->n_pairs[i], e);
-        if (rc != 0)
-            return rc;
+        if (listen_open_pairs(&s->dns[i], s->pairs[i], s->n_pairs[i], e) != 0)
+            return blame_option("[dns] listen", e);
     }
     return 0;
 }
@@ -88,15 +94,14 @@ static int open_one(struct socket_list *s, size_t i, const char *user, struct in
     return listen_open(at, &s->fds[i], e);
 }
 
-int sockets_open_list(const struct config_listen *at, size_t n, const char *user, struct inherited *inherited,
+int sockets_open_list(const struct listen_option *option, const char *user, struct inherited *inherited,
                       struct socket_list *s, struct err *e)
 {
-    for (size_t i = 0; i < n; i++) {
-        s->at[i] = at[i];
+    for (size_t i = 0; i < option->n; i++) {
+        s->at[i] = option->at[i];
         s->n++;
-        int rc = open_one(s, i, user, inherited, e);
-        if (rc != 0)
-            return rc;
+        if (open_one(s, i, user, inherited, e) != 0)
+            return blame_option(option->name, e);
     }
     return 0;
 }
@@ -118,10 +123,11 @@ static void close_list(struct socket_list *s)
 int sockets_open(const struct config *c, unsigned n_workers, struct inherited *inherited, struct sockets *out,
                  struct err *e)
 {
+    const struct listen_option registry = {"[registry] listen", c->registry.listen, c->registry.n_listen};
     memset(out, 0, sizeof(*out));
     int rc = open_dns(c, n_workers, inherited, out, e);
     if (rc == 0)
-        rc = sockets_open_list(c->registry.listen, c->registry.n_listen, c->server.user, inherited, &out->registry, e);
+        rc = sockets_open_list(&registry, c->server.user, inherited, &out->registry, e);
     if (rc != 0)
         sockets_close(out);
     return rc;

@@ -29,12 +29,19 @@ struct sockets {
     struct socket_list registry, http, http_tls;
 };
 
+/* An option that lists addresses to listen on. */
+struct listen_option {
+    const char *name; /* for error messages, such as "[http] listen" */
+    const struct config_listen *at;
+    size_t n;
+};
+
 /* Opens the DNS and registry listeners, reusing inherited sockets and creating missing Unix socket directories. Returns
- * 0 or ERR_IO. On error nothing is left open. */
+ * 0 or ERR_IO. On error nothing is left open, and `e`, which must not be NULL, names the option. */
 int sockets_open(const struct config *c, unsigned n_workers, struct inherited *inherited, struct sockets *out,
                  struct err *e) MUST_CHECK;
 /* Adds the listeners of another protocol after sockets_open(). On error the caller calls sockets_close(). */
-int sockets_open_list(const struct config_listen *at, size_t n, const char *user, struct inherited *inherited,
+int sockets_open_list(const struct listen_option *option, const char *user, struct inherited *inherited,
                       struct socket_list *out, struct err *e) MUST_CHECK;
 /* Opens the DNS sockets needed in addition to the inherited ones. They receive traffic immediately, so call this just
  * before the workers start. Returns 0 or ERR_IO. */

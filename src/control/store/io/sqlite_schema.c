@@ -29,8 +29,8 @@ int sqlite_path_error(const char *path, struct err *e)
     if (!is_directory_error)
         return err_set(e, ERR_IO, "%s: %s", path, strerror(errno));
     return err_set(e, ERR_IO,
-                   "%s: %s; the directory of [store] path must exist, and the server's user must own it and its files "
-                   "(chown -R)",
+                   "%s: %s; [server] state_dir, or the directory of [store] path if that is set, must exist, and the "
+                   "server's user must own it and its files (chown -R)",
                    path, strerror(errno));
 }
 

@@ -101,17 +101,28 @@ def test_systemd_unit_is_hardened(tmp_path):
 
 
 @needs_root
-@pytest.mark.parametrize("failure", ["address", "socket", "store"])
-def test_ordinary_user_without_a_configuration_is_told_of_dev(public_program, failure):
-    def start(*args):
-        # The default port 53 is open to all users in a container.
-        options = {"dns.listen": "192.0.2.1:53" if failure == "address" else "127.0.0.1:0", "http.listen": "",
-                   "registry.listen": "unix:/run/absent/rollcall.sock" if failure == "socket" else "127.0.0.1:0",
-                   "server.state_dir": "/var/lib/absent", "registry.services_dir": ""}
-        command = [os.environ["ROLLCALLD"], *args, *(f"-o{key}={value}" for key, value in options.items())]
-        done = subprocess.run(command, user=NOBODY, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
-        assert done.returncode == 1 and "event=start_failed" in done.stderr
-        return done.stderr
+@pytest.mark.parametrize("option, value", [
+    ("dns.listen", "127.0.0.1:53"),
+    ("registry.listen", "unix:/run/absent/rollcall.sock"),
+    ("registry.listen", f"unix:/run/{'long' * 22}/rollcall.sock"),
+    ("http.listen", "127.0.0.1:80"),
+    ("server.state_dir", "/var/lib/absent"),
+])
+def test_ordinary_user_is_told_which_option_to_change(public_program, option, value):
+    need_namespaces()
 
-    assert "stores nothing, run rollcalld --dev" in start()
-    assert "--dev" not in start("-c", os.devnull)
+    def start(*args):
+        options = {"dns.listen": "127.0.0.1:0", "registry.listen": "127.0.0.1:0", "http.listen": "",
+                   "server.state_dir": "/var/lib/absent", "registry.services_dir": "", option: value}
+        # The low ports are privileged in a new network namespace, although a container may open them to all users.
+        command = ["unshare", "--net", "setpriv", f"--reuid={NOBODY}", "--inh-caps=-all", os.environ["ROLLCALLD"],
+                   *args, *(f"-o{key}={text}" for key, text in options.items())]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+        assert done.returncode == 1
+        return re.search(r'event=start_failed reason="(.*?)"(?: fix="(.*)")?$', done.stderr, re.M).groups()
+
+    reason, fix = start()
+    assert "[{}] {}".format(*option.split(".")) in reason
+    for advice in "[dns] listen", "[registry] listen", "[server] state_dir", "rollcalld --dev":
+        assert advice in fix
+    assert start("-c", os.devnull) == (reason, None)
