@@ -43,6 +43,7 @@ libcli_a_SOURCES = \
 	src/cli/connection.h \
 	src/cli/doctor/address.c \
 	src/cli/doctor/agents.c \
+	src/cli/doctor/alias.c \
 	src/cli/doctor/balance.c \
 	src/cli/doctor/certificates.c \
 	src/cli/doctor/containers.c \

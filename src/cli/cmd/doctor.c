@@ -35,6 +35,7 @@ static const struct {
     {"backup", doctor_backup, false},
     {"consul", doctor_consul, false},
     {"dns", doctor_dns, true},
+    {"alias", doctor_alias, true},
     {"nsswitch", doctor_nsswitch, false},
     {"hosts", doctor_hosts, false},
     {"resolver", doctor_local_resolver, false},

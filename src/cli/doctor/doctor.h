@@ -56,6 +56,7 @@ struct doctor {
     struct resolv_conf resolv;
     bool uses_resolved, uses_nscd; /* the C library sends lookups to this daemon, regardless of resolv.conf */
     bool has_resolver_advice;      /* the check of the local resolver has found a problem */
+    bool is_alias;                 /* CNAME records lead from `requested_name` to `service` */
     bool is_name_resolved;         /* the C library resolves `service` correctly */
 
     const char *check; /* name of the running check */
@@ -92,12 +93,16 @@ void doctor_repeat_alerts(struct doctor *d, const char *word);
 /* Sets d->domain, d->service and d->address from the command line and from the server's INFO, which is stored in
  * d->info. With --dns, the server is not contacted. Returns 0, or the error with which fetching INFO failed. */
 int doctor_find_server(struct doctor *d, struct err *e) MUST_CHECK;
+/* If the full name is in one of the server's domains, sets d->service and d->domain accordingly, and returns true. */
+bool doctor_adopt_service(struct doctor *d, const char *name);
 /* Gets the DNS listeners of the server and of the other nodes of its cluster, and returns their number. Warns on stderr
  * about a node that is omitted. Unless `is_for_this_host`, a node's own address is preferred to loopback. */
 size_t doctor_find_nodes(struct doctor *d, bool is_for_this_host, struct snippet_server out[DOCTOR_NODES_MAX]);
 /* Gets the search domains of resolv.conf, separated by spaces, without those in the service domain. Gets "." if the
  * host searches only such domains, because an empty list stands for the domain of the host's name. */
 void doctor_safe_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX]);
+/* Gets the domains that the C library searches in this process, separated by blanks. */
+void doctor_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX]);
 /* Returns true if the C library searches the service domain, so that short names such as "web" resolve. */
 bool doctor_searches_services(const struct doctor *d);
 
@@ -159,6 +164,8 @@ void doctor_server(struct doctor *d);
 /* Reports whether the server responds over UDP and TCP, also to large packets. If it does not resolve the service
  * domain at all, clears d->address, so that the checks that need it are skipped. */
 void doctor_dns(struct doctor *d);
+/* If CNAME records lead from the requested name to a service, makes that d->service, and sets is_alias. */
+void doctor_alias(struct doctor *d);
 /* Checks the set-up of `rollcall resolver enable`, if the host has one. */
 void doctor_local_resolver(struct doctor *d);
 void doctor_files(struct doctor *d); /* has this host's programs test their files, and repeats alerts about files */

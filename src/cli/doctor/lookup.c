@@ -268,7 +268,9 @@ void doctor_lookup(struct doctor *d)
         add_served(d, &expected);
         d->is_name_resolved = check_lookup(d, d->service, &expected, false);
         bool is_short_name = d->requested_name != NULL && strchr(d->requested_name, '.') == NULL;
-        if (d->is_name_resolved && is_short_name)
+        if (d->is_alias)
+            check_lookup(d, d->requested_name, &expected, false);
+        else if (d->is_name_resolved && is_short_name)
             check_short_name(d, &expected);
     }
     buf_fini(&expected);

@@ -92,13 +92,18 @@ void doctor_safe_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX]
         strcpy(out, ".");
 }
 
+void doctor_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX])
+{
+    if (environment_list(d) != NULL)
+        snprintf(out, DOCTOR_SEARCH_MAX, "%s", environment_list(d));
+    else
+        read_host_list(d, out);
+}
+
 bool doctor_searches_services(const struct doctor *d)
 {
     char list[DOCTOR_SEARCH_MAX], *rest = NULL;
-    if (environment_list(d) != NULL)
-        CSTR_COPY(list, environment_list(d));
-    else
-        read_host_list(d, list);
+    doctor_search_list(d, list);
     for (char *domain = strtok_r(list, BLANKS, &rest); domain != NULL; domain = strtok_r(NULL, BLANKS, &rest))
         if (is_service_domain(d, domain))
             return true;

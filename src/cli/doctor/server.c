@@ -139,6 +139,18 @@ static void set_service(struct doctor *d, const char *name)
         d->service[0] = '\0'; /* too long for a DNS name */
 }
 
+bool doctor_adopt_service(struct doctor *d, const char *name)
+{
+    char domain[DOCTOR_NAME_MAX];
+    strcpy(domain, d->domain);
+    for (unsigned i = 0; !is_under(name, domain); i++)
+        if (!server_info_row(buf_cstr(&d->info), "domain_", i, domain, sizeof(domain)))
+            return false;
+    strcpy(d->domain, domain);
+    set_service(d, name);
+    return true;
+}
+
 /* Sets d->service to the service with the most served instances, because it has the largest DNS response. Leaves it
  * unchanged if LIST fails or no instance is served. */
 static void choose_service(struct doctor *d, struct client *c)
