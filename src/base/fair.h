@@ -2,7 +2,7 @@
  * among each token's services.
  *
  * Tokens take turns, as do the services of a token; the items of one service are FIFO. Running work cannot be
- * preempted, so each share may take only a part of what the others have left (docs/design/health.md).
+ * preempted, so each share may take only a part of what the others have left (docs/design/access.md).
  *
  * The same shares serve three simpler cases: a queue without slots (fair_pop), a table that discards items of its
  * largest user when it is full (fair_occupy), and a rate that is divided among tokens (fair_level). */

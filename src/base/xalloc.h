@@ -1,5 +1,5 @@
 /* Allocation that cannot fail. If memory runs out, the program writes one line and exits with status 1, and its unit
- * starts it again (docs/design/core.md).
+ * starts it again ("Out of memory" in docs/design/store.md).
  *
  * If a peer or a file controls a size or a count, check it against a limit first. Pure code may call these functions,
  * and so may any thread. Release the memory with free(). */

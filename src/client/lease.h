@@ -7,7 +7,8 @@
  *     LEASE_REMOVED    DEREGISTER
  *
  * The requests name a HOLDER, so they do not affect a successor with the same ID. The server ends a holder's drain at
- * the next REGISTER, so a drained instance is never registered again. See docs/design/lease-client.md. */
+ * the next REGISTER, so a drained instance is never registered again. See "The lease client" in
+ * docs/design/registry.md. */
 #ifndef CLIENT_LEASE_H
 #define CLIENT_LEASE_H
 

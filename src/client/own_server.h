@@ -1,5 +1,5 @@
 /* Keeps root from mistaking another user's program for this host's packaged server. Any user can listen on a TCP port
- * while the server is stopped, but not on its Unix socket. See docs/design/access.md. */
+ * while the server is stopped, but not on its Unix socket. See "Operators" in docs/design/access.md. */
 #ifndef CLIENT_OWN_SERVER_H
 #define CLIENT_OWN_SERVER_H
 

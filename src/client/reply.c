@@ -1,7 +1,9 @@
 /* Parses the server's RESP replies for a client, by recursive descent.
  *
  * The peer is untrusted, so every length is checked against a limit. A list or a string grows as it arrives instead of
- * being allocated at the announced size. */
+ * being allocated at the announced size.
+ *
+ * The client does not use hiredis, because that of Debian 12 lacks RESP3. */
 #include "client/reply.h"
 
 #include <stdlib.h>

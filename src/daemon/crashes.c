@@ -5,7 +5,10 @@
  *     VERSION SERVICE CRASHES IS_DEREGISTERED RELEASED_S
  *
  * A line that is damaged or has another version is dropped. The file is not synced, because it need only outlive the
- * process. If it cannot be written, the server crashes as it would without this module. */
+ * process. If it cannot be written, the server crashes as it would without this module.
+ *
+ * Releasing a service can crash every node at once, so a deregistration releases it only after its time is in the file,
+ * and the service keeps one crash. */
 #include "config.h" /* _GNU_SOURCE, PACKAGE_VERSION */
 
 #include "daemon/crashes.h"

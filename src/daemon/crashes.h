@@ -1,5 +1,5 @@
-/* Withholds a service from DNS if publishing it has crashed this server twice in a row; see docs/design/daemon.md.
- * Control thread only. */
+/* Withholds a service from DNS if publishing it has crashed this server twice in a row; see "Crashes in the publisher"
+ * in docs/design/store.md. Control thread only. */
 #ifndef DAEMON_CRASHES_H
 #define DAEMON_CRASHES_H
 

@@ -2,7 +2,10 @@
  * because an error message may quote a secret. That of a flaw (see struct config) quotes only a name.
  *
  * Service files are watched. The other files are loaded again for as long as they fail, so that a correction ends the
- * alert even without a reload. */
+ * alert even without a reload.
+ *
+ * Edits that have not been reloaded are left to `rollcall doctor`: a load can take seconds, and a server that root has
+ * started may be unable to read its keys again. */
 #include "daemon/file_alert.h"
 
 #include <stdio.h>

@@ -1,6 +1,8 @@
 /* Chooses the addresses of ns.DOMAIN, which resolvers prefer to those in a delegation or a stub zone. Each server makes
- * an offer of its own addresses, and all nodes of a cluster apply the same rule to the offers. See "Name servers" in
- * docs/design/publish.md. */
+ * an offer of its own addresses, and all nodes of a cluster apply the same rule to the offers.
+ *
+ * A node that named only itself would make resolvers depend on it. A name for each node would work too, but would
+ * change the NS set with every replaced host. */
 #ifndef DAEMON_NS_ADDRESS_H
 #define DAEMON_NS_ADDRESS_H
 

@@ -1,4 +1,7 @@
-/* The configuration schema of rollcalld: its sections, its optional parts, and the rules that span features. */
+/* The configuration schema of rollcalld: its sections, its optional parts, and the rules that span features.
+ *
+ * The list is separate from that of the modules, because a reduced build must still recognise the sections that it
+ * rejects. */
 #ifndef DAEMON_SCHEMA_H
 #define DAEMON_SCHEMA_H
 

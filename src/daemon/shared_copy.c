@@ -2,7 +2,10 @@
  *
  * The store opens long after the configuration is needed, etcd may be unreachable, and the published settings may be
  * ones that this node cannot apply. With the copy, a process starts as its predecessor ended. The store stays the
- * authority, so a copy that is missing or invalid only means that the process starts with its local configuration. */
+ * authority, so a copy that is missing or invalid only means that the process starts with its local configuration.
+ *
+ * The copy is written to a store that has no shared settings, but never over older ones, because it does not record
+ * which cluster it came from. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <errno.h>

@@ -5,7 +5,10 @@
  *     # changed 5c0f31a709be22d1 in 7
  *
  * The hash stands for an option or a section, and version 7 was its last change. Or it stands for a copy, and version 7
- * came from that, so the copy has seen all changes until then, although its own version line is older. */
+ * came from that, so the copy has seen all changes until then, although its own version line is older.
+ *
+ * Each copy has an ID, because its contents cannot tell a second copy from the first one with an edit taken back, and a
+ * path is lost in a pipe. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <inttypes.h>

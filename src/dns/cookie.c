@@ -5,7 +5,9 @@
  *     │ client cookie, 8 │ 1 │ 0 0 0 │ time, 4 │ hash, 8 │
  *     └──── hashed with the client address ────┘
  *
- * The server keeps no per-client state. An invalid server cookie is treated as absent, not as an error. */
+ * The server keeps no per-client state. An invalid server cookie is treated as absent, not as an error.
+ *
+ * Cookies are never required, because glibc, musl and most embedded resolvers send none, and would be forced to TCP. */
 #include "dns/cookie.h"
 
 #include <endian.h>

@@ -1,7 +1,10 @@
 /* Converts, normalizes and compares domain names, for the control plane and for building responses.
  *
  * A `struct dns_name` always holds a valid name, and the functions that iterate over labels rely on this. Create names
- * with dns_name_parse or dns_name_prepend, or validate untrusted wire data with dns_name_len first. */
+ * with dns_name_parse or dns_name_prepend, or validate untrusted wire data with dns_name_len first.
+ *
+ * Loose folding exists because names such as user_service are common, although some clients refuse underscores in a
+ * host name. A leading one is kept, so that -http cannot match the label _http (RFC 2782). */
 #include "dns/name.h"
 
 #include <stdio.h>

@@ -1,6 +1,6 @@
 /* Recognises a service's full name to which a client has added a search domain, as in web.service.local.corp.example.
  * Clients try that after an empty response, and a wildcard would lead them to another machine. See "Search domains" in
- * docs/design/forward.md. */
+ * docs/design/forwarding.md. */
 #ifndef DNS_SEARCH_SUFFIX_H
 #define DNS_SEARCH_SUFFIX_H
 

@@ -386,6 +386,8 @@ int zone_parse(const struct zone_source *source, const struct dns_name *apex, ui
     return rc;
 }
 
+/* Compares the files byte for byte, because sizes and modification times are unreliable, and a collision of a hash
+ * would keep old data in service. */
 bool zone_is_current(const struct zone *z, const struct zone_source *source, const struct dns_name *apex,
                      uint32_t default_ttl)
 {

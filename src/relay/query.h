@@ -1,5 +1,8 @@
 /* Relays one DNS query to the rollcall servers or the host's own name servers. The calls block, and read the host's
- * files each time, so the relay has no state to go stale. */
+ * files each time, so the relay has no state to go stale.
+ *
+ * Each query has its own process, which sees neither a repetition nor an earlier silence, so a response must come
+ * within one attempt of the client. */
 #ifndef RELAY_QUERY_H
 #define RELAY_QUERY_H
 

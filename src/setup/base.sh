@@ -1,6 +1,6 @@
 #!/bin/bash
 # Shared helpers of rollcall-cluster(8), which sets up a cluster, and of rollcall-resolver(8), which sets up a host's
-# resolver. See docs/design/setup.md.
+# resolver. See docs/design/host-setup.md.
 #
 # The build joins the files of src/setup, from base.sh to main.sh, into one script with both names. This part has
 # the paths, the output, and the record of what this host is. Secrets travel only through files, pipes and builtins.

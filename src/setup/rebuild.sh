@@ -1,4 +1,4 @@
-# init --restore: a new cluster with the contents of a backup. See "From a backup" in docs/design/setup.md.
+# init --restore: a new cluster with the contents of a backup. See "From a backup" in docs/design/host-setup.md.
 
 restored=$stamps/restored # the checksum of the backup from which this cluster was built
 hold_min_s=10             # Every agent tries again within this time, also one that the backup does not know.

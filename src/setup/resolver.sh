@@ -1,5 +1,5 @@
 # Points the host's DNS configuration at rollcall's local resolver, and restores it. See rollcall-resolver(8) and
-# docs/design/setup.md.
+# docs/design/host-setup.md.
 #
 # Clients do not agree on the order of name servers, so resolv.conf may list none that would deny service names. The
 # host's own become marked comments there, which the local resolver follows and `disable` restores.

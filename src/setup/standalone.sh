@@ -1,4 +1,4 @@
-# Moves what a standalone server has into the cluster; see "From a standalone server" in docs/design/setup.md.
+# Moves what a standalone server has into the cluster; see "From a standalone server" in docs/design/host-setup.md.
 
 own_instances=$state/standalone-files # SERVICE ID of each instance that this host's agent takes over
 pause_password=$state/pause.password   # exists while the server may be paused

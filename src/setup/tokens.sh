@@ -2,6 +2,9 @@
 # has joined: host-NAME, also admin-NAME for a server, and host-NAME.node for a node. The store has one secret for each
 # name. A host gets another one under a name with a number, such as host-NAME.2, so that it keeps working until it has
 # applied that.
+#
+# A server keeps the secrets that it has issued, so that a repeated invitation adds no token. Whoever takes that server
+# has etcd too, so deleting them would not spare the operator a new CA.
 
 issued=$state/issued            # The secrets that this server has issued, so that it can repeat an invitation.
 outdated=$state/outdated-tokens # The names of those that `ca retire` will revoke.

@@ -2,7 +2,11 @@
  *
  * The table is loaded in one transaction if possible, and afterwards only the chains that have changed. If nft rejects
  * a transaction, it is divided until the parts succeed or the failing address is found. That is routine in a user
- * namespace, where a transaction is limited to about 300 rules. */
+ * namespace, where a transaction is limited to about 300 rules.
+ *
+ * Without any NAT chain, the host answers an instance's packets with a reset, so lost rules are reloaded at once. A
+ * table with `flags owner` would survive a flush, but `nft list ruleset` includes it, and a firewall file that is saved
+ * that way fails to load. */
 #include "virtual/loader.h"
 
 #include <errno.h>

@@ -4,7 +4,11 @@
  *
  *     output, prerouting ─► translate ─► the address's chain ─► [other tables] ─► finish ─► refuse ─► postrouting
  *
- * docs/design/virtual.md explains the rules. They use only what nft 0.9.8 and Linux 5.10 have. */
+ * The rules use only what nft 0.9.8 and Linux 5.10 have.
+ *
+ * A source address that does not fit the target's route is replaced through a map. Masquerading would also change a
+ * bound address, and ends connections when a link flaps. There is no `notrack` rule for DNS, because an untracked
+ * response fails a stateful firewall, and `be_liberal` would weaken the host's firewall. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

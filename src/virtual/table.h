@@ -1,5 +1,5 @@
 /* Holds this host's copy of the services' virtual IP addresses and the instances behind them, from which the nftables
- * rules are generated. See docs/design/virtual.md. */
+ * rules are generated. See "Virtual addresses" in docs/design/host-setup.md. */
 #ifndef VIRTUAL_TABLE_H
 #define VIRTUAL_TABLE_H
 

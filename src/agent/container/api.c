@@ -1,5 +1,11 @@
-/* Reads the responses of the Docker Engine API, from Docker or Podman. docs/design/agent.md lists the differences
- * between the engines that this file hides. */
+/* Reads the responses of the Docker Engine API, from Docker or Podman.
+ *
+ * The engines differ in how they report a stop and a change of health:
+ *
+ *            Docker                               Podman
+ *   stop     a `kill` event, replayed for 60 s    no event; the state is `stopping`
+ *   health   an event on each change              an event after each probe, before the result is stored
+ *   listing  has the health                       lacks it, so a second one asks for the unhealthy containers */
 #include "agent/container/api.h"
 
 #include <arpa/inet.h>

@@ -2,7 +2,10 @@
  *
  * An instance has one address, so the main port decides between the host's and the container's, and the named ports
  * must follow. Docker's HostConfig.PortBindings lacks random ports and its top-level IPAddress is gone in API 1.52, so
- * everything comes from NetworkSettings.Ports and NetworkSettings.Networks. */
+ * everything comes from NetworkSettings.Ports and NetworkSettings.Networks.
+ *
+ * The choice of a network has no memory. Podman does not report which one came first, so an agent that remembered it
+ * would change the address at its next restart instead. */
 #include "agent/container/endpoint.h"
 
 #include <arpa/inet.h>

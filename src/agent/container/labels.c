@@ -1,7 +1,10 @@
 /* Parses the labels with which a container asks to be registered.
  *
  * A value that cannot be used is an error, because a guess could send traffic to the wrong place. An unknown label is
- * only a warning, so that a label of a later version does not remove a service. */
+ * only a warning, so that a label of a later version does not remove a service.
+ *
+ * A Compose service is not named PROJECT-SERVICE, even on a conflict. The name would depend on what else runs, and two
+ * projects may be two versions of one service. */
 #include "agent/container/labels.h"
 
 #include <string.h>

@@ -3,7 +3,12 @@
  * The port is probed while there is doubt: until it first accepts a connection, after a stop signal that the container
  * has survived, while the engine is away, and while a better port or a second address may yet open. Without a
  * HEALTHCHECK, the open port stays watched too, because the program may die while the container's first process
- * lives. */
+ * lives.
+ *
+ * A tcp check would cover all that, but would fail wherever the agent has no route to the container. For the same
+ * reason, and because a busy program drops SYNs, only a reset counts against an open port. Images expose ports that a
+ * deployment does not use, so all that rank alike are tried, and the result does not depend on the order in which they
+ * open. Many servers listen only on 0.0.0.0, so an address that refuses while the other accepts is omitted. */
 #include "agent/container/lifecycle.h"
 
 #include "base/minmax.h"

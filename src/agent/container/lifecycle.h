@@ -1,6 +1,5 @@
 /* Decides whether a running container is ready to receive traffic, from the state that its engine reports, the signals
- * sent to it, and probes of its main port. docs/design/agent.md gives the reasons. Times in milliseconds are monotonic,
- * and those in seconds are Unix time. */
+ * sent to it, and probes of its main port. Times in milliseconds are monotonic, and those in seconds are Unix time. */
 #ifndef AGENT_CONTAINER_LIFECYCLE_H
 #define AGENT_CONTAINER_LIFECYCLE_H
 

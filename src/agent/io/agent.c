@@ -1,5 +1,6 @@
 /* The main program of rollcall-agent, which registers this host's services and checks their health. It connects the
- * sources, the inventory, the checker and the uplink, and runs the event loop. See docs/design/agent.md. */
+ * sources, the inventory, the checker and the uplink, and runs the event loop. See "The agent" in
+ * docs/design/host-setup.md. */
 #include "config.h"
 
 #include <errno.h>

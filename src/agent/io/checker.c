@@ -1,7 +1,11 @@
 /* Runs the agent's health checks, and confines those that are scripts.
  *
  * The agent's access to a container engine equals root, and its token can change the registry. A script gets neither:
- * it runs as another user, without supplementary groups, and only if that user cannot open the sockets or the token. */
+ * it runs as another user, without supplementary groups, and only if that user cannot open the sockets or the token.
+ *
+ * That access depends on modes, ACLs and parent directories, and can change at any time, so the child process tries it
+ * before each execve. Consul's TTL checks stay on the server, because receiving their heartbeats would need an HTTP API
+ * in a root process. */
 #include "agent/io/checker.h"
 
 #include <pwd.h>

@@ -4,7 +4,10 @@
  * inventory. A problem with a file is logged when it appears or changes.
  *
  * A file that the server on this host loads too is left to it. Files are compared by their inodes, so paths and links
- * do not matter. The server runs no commands, so a file that has any is always the agent's. */
+ * do not matter. The server runs no commands, so a file that has any is always the agent's.
+ *
+ * Registering the server's files in advance would close the short gap of a takeover, but would double the instances and
+ * their share of the traffic. */
 #include "agent/io/directory.h"
 
 #include <errno.h>

@@ -1,7 +1,11 @@
 /* Decides which instances the agent registers, drains or deregisters, and encodes their requests.
  *
  * Each instance of the manifest, and each that an earlier agent has left, has a lease. Before each round of requests,
- * this file derives the goals of the leases from the manifest. */
+ * this file derives the goals of the leases from the manifest.
+ *
+ * A leftover container is renewed only if its port accepts connections or its engine lists it, because it may have
+ * ended with its engine. The agent does not wait for a second engine: the first may already have given a removed
+ * container's address to another. */
 #include "agent/io/leases.h"
 
 #include <stdio.h>

@@ -6,7 +6,11 @@
  * The server therefore rejects writes that the browser marks as cross-site. A request without a token or TLS must also
  * use a Host that an attacker cannot own. A malicious page has neither a token nor a matching TLS certificate.
  *
- * If a legitimate name of the server is not configured, the error message names the option to set. */
+ * If a legitimate name of the server is not configured, the error message names the option to set.
+ *
+ * The Host check applies to all clients and not only to browsers, because a page can change its User-Agent, and plain
+ * HTTP has no Sec-Fetch-Site. The search list of resolv.conf is not trusted, because it does not establish who owns a
+ * domain. */
 #include "api/http/origin.h"
 
 #include <strings.h>

@@ -8,7 +8,9 @@
 #define US_PER_INDEX   16
 #define INDEX_BASE_MAX UINT64_C(90000000000000) /* leaves 10^13 indexes for the changes after the first revision */
 
-/* Only the first revision, a time in microseconds, is scaled down. See "Indexes" in docs/design/http.md. */
+/* Only the first revision, a time in microseconds, is scaled down. Lua formats numbers from 10^14 with an exponent, and
+ * Consul's clients must send the index back. Dividing the whole revision would hide changes, and a plain modulus would
+ * wrap every 19 months. */
 uint64_t http_index(const struct http_server *s, uint64_t revision)
 {
     const struct core_deps *deps = s->deps;

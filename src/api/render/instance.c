@@ -1,4 +1,7 @@
-/* Writes service instances with their health checks, and operators' overrides, in API replies as JSON or RESP. */
+/* Writes service instances with their health checks, and operators' overrides, in API replies as JSON or RESP.
+ *
+ * An unset attribute is null, so that scripts see a stable shape. Only the fields that describe an exception are
+ * omitted. */
 #include "base/minmax.h"
 #include "nameserver/publish/publish.h"
 #include "model/registry/cluster/host.h"

@@ -1,6 +1,9 @@
 /* Commands that read the registry: PICK selects one instance, RESOLVE lists those that a name has in DNS, LIST lists
  * services or instances, REGIONS shows which regions serve each region's clients, EXPLAIN says whether and why a name
- * resolves, NODES lists the cluster, and ZONE the static records. */
+ * resolves, NODES lists the cluster, and ZONE the static records.
+ *
+ * LIST returns an empty array for an unknown service, so that polling scripts need no special case. PICK fails instead,
+ * because its caller cannot continue without an address. */
 #include <stdlib.h>
 
 #include "api/explain/explain.h"

@@ -1,7 +1,9 @@
 /* Writes a long RESP list reply, such as that of LIST, incrementally. It writes the array length first, and then as
  * many items from a cursor as each call's budget allows. Most lists need only one call.
  *
- * If items are removed before the cursor reaches them, newly added items or nulls fill the announced length. */
+ * If items are removed before the cursor reaches them, newly added items or nulls fill the announced length.
+ *
+ * Copying the names first would take tens of megabytes for each reader, and still give no snapshot of the items. */
 #include "api/resp/listing.h"
 
 #include <stdlib.h>

@@ -1,5 +1,8 @@
 /* Encodes the requests that one cluster node sends to another, and parses their replies. A malformed reply is fatal for
- * the connection, because the start of the next reply is then unknown. */
+ * the connection, because the start of the next reply is then unknown.
+ *
+ * Replies are unordered because a renewal can wait for seconds during an etcd election. All those behind it would time
+ * out, and their takeovers would send thousands of writes to an etcd that is already slow. */
 #include "api/resp/peer_codec.h"
 
 #include <inttypes.h>

@@ -2,7 +2,10 @@
  *
  * The previous backup is kept if the export fails. It is also kept if no instance is registered, because that suggests
  * a server that has lost its data and needs that backup. That of another registry is copied first. A new backup that
- * cannot be restored in full is kept, because its other records are newer. */
+ * cannot be restored in full is kept, because its other records are newer.
+ *
+ * A backup contains secrets, so unlike an export it takes no mode or owner from the file that it replaces, which
+ * another user may have created. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,8 @@
 /* rollcall drain: removes an instance from DNS responses. With --wait, it first waits until the affected
- * services can spare it (cli/drain/disruption.h), and afterwards until cached responses have expired. */
+ * services can spare it (cli/drain/disruption.h), and afterwards until cached responses have expired.
+ *
+ * A stale pass would return a starting program to DNS, so --off --wait ends the drain only after a new probe. It does
+ * not wait for a success there, because the program may need other instances of its host in order to start. */
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>

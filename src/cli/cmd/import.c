@@ -1,4 +1,6 @@
-/* rollcall import: registers the instances in a service file. */
+/* rollcall import: registers the instances in a service file.
+ *
+ * It does not renew leases, because that would keep dead instances registered. */
 
 #include "base/buf.h"
 #include "base/duration.h"

@@ -7,7 +7,11 @@
  *
  * The child may exit at any time, even before its port opens. If the server is unreachable or rejects the
  * registration, the child keeps running and the registration is retried (keepalive.c). If --wait-port ends or
- * the first registration is invalid, the child is terminated and the command fails. */
+ * the first registration is invalid, the child is terminated and the command fails.
+ *
+ * The members of a clustered application resolve their own names before they listen, so the first registration precedes
+ * the start. It omits the user's checks, whose failures would delay the first success or remove the instance. The
+ * server decides whether it may replace another, so there is no race. */
 #include <stdio.h>
 #include <unistd.h>
 

@@ -2,7 +2,10 @@
  * with the next module unless an action ends it, and a module that does not handle the name is "unavailable".
  *
  * nss-mdns resolves names under .local with multicast DNS. Since 0.14, it handles only names with two labels and leaves
- * web.service.local to DNS, unless /etc/mdns.allow lists other domains. Its `minimal` modules ignore that file. */
+ * web.service.local to DNS, unless /etc/mdns.allow lists other domains. Its `minimal` modules ignore that file.
+ *
+ * The doctor cannot ask the C library, which uses the very configuration under test, and does not reveal which module
+ * has answered. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/doctor/host_files.h"

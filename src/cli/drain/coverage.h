@@ -1,6 +1,9 @@
 /* Finds what `rollcall drain` misses, because the server knows a host under several names and addresses: the instances
  * that a drain leaves in DNS, and the drains that --off leaves in effect. Functions print any error and return an exit
- * status. */
+ * status.
+ *
+ * Other forms of a host are only reported. If they were drained too, --off would not find them again once the instances
+ * that link them have left. Nor does --off end a drain of another form, which may be another operator's. */
 #ifndef CLI_DRAIN_COVERAGE_H
 #define CLI_DRAIN_COVERAGE_H
 

@@ -1,7 +1,11 @@
 /* Works out whether the affected services can spare the instances of a drain, for `rollcall drain --wait`. Each service
  * is judged from a consistent listing, so a lagging node cannot hide the drain of another host. A long one is read only
  * until an instance proves that the service can spare the targets. Only the node that owns an instance knows when it
- * was probed, and is asked if that matters. */
+ * was probed, and is asked if that matters.
+ *
+ * An instance without a check is up even if its port has never been open. That suits DNS but not a guard, so the client
+ * tries the port itself. An owner that has restarted or adopted an instance knows of no earlier drain and trusts the
+ * grade; assuming one would make a planned shutdown wait whenever it stops a node. */
 #include "cli/drain/disruption.h"
 
 #include <stdio.h>

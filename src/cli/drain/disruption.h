@@ -1,7 +1,7 @@
 /* Works out what a drain does to the services that it affects, for `rollcall drain --wait`.
  *
  * An instance works if its grade is up, and its checks have passed since its last drain ended. If that cannot be known,
- * the grade decides, unless its port refuses connections. See "rollcall drain" in docs/design/cli.md. */
+ * the grade decides, unless its port refuses connections. See "Drains" in docs/design/registry.md. */
 #ifndef CLI_DRAIN_DISRUPTION_H
 #define CLI_DRAIN_DISRUPTION_H
 

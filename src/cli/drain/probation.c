@@ -1,5 +1,8 @@
 /* Verifies that instances keep working after `rollcall drain --off --wait` has returned them to service. A supervisor
- * can restart a program between two of its probes, so the ports are also tried much more often. */
+ * can restart a program between two of its probes, so the ports are also tried much more often.
+ *
+ * The probation does not start over after a failure. A quick restart can pass unseen, so one of many tries would
+ * succeed. */
 #include "cli/drain/probation.h"
 
 #include <poll.h>

@@ -272,6 +272,7 @@ static int write_rules(struct export_job *job, struct client *c, struct err *e)
  * write error. */
 static int commit(struct export_job *job, enum export_outcome *outcome, struct err *e)
 {
+    /* A revision would not do: its low 32 bits wrap every 72 minutes, which a secondary would see as a decrease. */
     struct output_serial stamp = {job->run.serial_offset, FORMAT_SERIAL_WIDTH, (uint32_t)(clock_wall_us() / 1000000)};
     bool is_changed;
     if (!check_minimums(job)) {

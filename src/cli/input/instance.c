@@ -1,4 +1,7 @@
-/* Finds the instance that a command's operands name. The server selects the candidates, and the client ranks them. */
+/* Finds the instance that a command's operands name. The server selects the candidates, and the client ranks them.
+ *
+ * A service without an ID is refused even if it has one instance, so that a command does not change its meaning with
+ * the size of the service. */
 #include "cli/input/instance.h"
 
 #include <stdio.h>

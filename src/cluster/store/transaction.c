@@ -4,7 +4,9 @@
  *     then     put `last`: writer, batch number, reason for deletes
  *              one nested transaction per write:  compare MOD(key) == base,  then put or delete
  *              put the barriers of the deregistrations, which the creates also compare (barrier.h)
- *              put `actors`, if clients requested any of the writes: a delete has no value that could name them */
+ *              put `actors`, if clients requested any of the writes: a delete has no value that could name them
+ *
+ * `actors` has a line for each write, because one actor for each transaction would prevent batching. */
 #include "cluster/store/private.h"
 
 #include "base/array.h"

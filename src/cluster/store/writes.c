@@ -363,7 +363,8 @@ static void fail_rest_and_resolve(struct cluster_store *s, struct batch *b, enum
     resolve_batch(s, b);
 }
 
-/* Resolves a batch that is too large for etcd. Its writes are sent again, or else refused for good. */
+/* Resolves a batch that is too large for etcd. Its writes are sent again, or else refused for good. etcd's API does not
+ * reveal its limits, so the size of a batch is found by trial. */
 static void resolve_oversized(struct cluster_store *s, struct batch *b, bool can_split, const char *reason)
 {
     LIST_FOR_EACH_SAFE (struct write, w, &b->writes, item.link) {

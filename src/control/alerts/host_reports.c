@@ -5,7 +5,10 @@
  *     TOKEN NAME ADDRESS VERSION LOOKUP FAULT_S CONFLICT_S PRESENT_UNTIL_S HAS_INVALID_FILE ADDRESSES
  *
  * The last two fields may be absent. The list of skipped containers follows that line.
- * It names no node, and no time of hearing until the host falls silent, so a repetition does not change it. */
+ * It names no node, and no time of hearing until the host falls silent, so a repetition does not change it.
+ *
+ * While many hosts have a fault, one alert stands for them, so that they do not crowd out the alerts of instances.
+ * Skipped containers raise none, because many are skipped on purpose. */
 #include "control/alerts/host_reports.h"
 
 #include <inttypes.h>

@@ -1,5 +1,4 @@
-/* What agents report about their hosts, and the alerts that follow from it ("Reports of hosts" in
- * docs/design/notify.md). DNS never depends on a report.
+/* What agents report about their hosts, and the alerts that follow from it. DNS never depends on a report.
  *
  *     agent ── HOSTINFO ──► host_reports ──► alerts, HOSTS
  *                               ▲ ▼

@@ -2,7 +2,11 @@
  *
  * A change, the end of a start allowance and the verification of a saved alert all take the same steps. They update the
  * alert of the instance, and then judge its service: its shortages, and whether it is down (control/alerts/rules.h). An
- * update that leaves an alert as it was produces no event. */
+ * update that leaves an alert as it was produces no event.
+ *
+ * Three states look like the end of trouble but often are not: the failed instance is gone, as in the middle of a
+ * deployment; one was stopped before it became healthy, as before a retry; or only a looping instance is served. The
+ * alert then stays as it is for one allowance. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* Decides what is wrong with a service, from its present state alone. Instance IDs play no part, because containers and
- * rebuilt hosts get new ones all the time. docs/design/notify.md gives the reasons. */
+ * rebuilt hosts get new ones all the time. */
 #ifndef CONTROL_ALERTS_RULES_H
 #define CONTROL_ALERTS_RULES_H
 

@@ -1,5 +1,8 @@
 /* Derives the timeout and the shortest interval of an adaptive health check from its target's recent responses, so that
- * the check is neither a burden to a slow target nor a cause of its removal. */
+ * the check is neither a burden to a slow target nor a cause of its removal.
+ *
+ * The interval follows the fastest recent response, because slower ones include time in a queue, which is not the
+ * probe's cost. */
 #ifndef CONTROL_HEALTH_RESPONSES_H
 #define CONTROL_HEALTH_RESPONSES_H
 

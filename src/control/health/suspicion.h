@@ -7,7 +7,7 @@
  * answers a SYN even while every process is stalled. A firewall may drop it, so a port must have answered this node
  * before; a few of each address are probed once for that. Any answer or heartbeat ends the suspicion.
  *
- * Control thread only; `now_ms` must be monotonic. See "Dead hosts" in docs/design/health.md. */
+ * Control thread only; `now_ms` must be monotonic. See "Dead hosts" in docs/design/registry.md. */
 #ifndef CONTROL_HEALTH_SUSPICION_H
 #define CONTROL_HEALTH_SUSPICION_H
 

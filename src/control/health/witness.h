@@ -2,7 +2,7 @@
  * connection from outside can tell them apart. The instance's owner sends one SYN at once, and another every 7 s for
  * as long as the port check reports the refusal. Performs no I/O and reads no clock.
  *
- * Control thread only; `now_ms` must be monotonic. See "The port check" in docs/design/lease-client.md. */
+ * Control thread only; `now_ms` must be monotonic. See "The port check" in docs/design/registry.md. */
 #ifndef CONTROL_HEALTH_WITNESS_H
 #define CONTROL_HEALTH_WITNESS_H
 

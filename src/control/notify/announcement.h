@@ -6,7 +6,11 @@
  *     delegated alert 1 configuration of node b<TAB>...              one that it leaves to the cluster's senders
  *     failure web a-1 http://:80/: HTTP 500                          why an instance that it checks fails now
  *
- * Unknown and invalid lines are skipped. Control thread only; performs no I/O and reads no clock. */
+ * Unknown and invalid lines are skipped. Control thread only; performs no I/O and reads no clock.
+ *
+ * Only an instance's owner has the output of its checks, so it announces why they fail. Rewriting the instances instead
+ * would cost a transaction for each, and wake every watcher. The alert `configuration` is left to the senders, because
+ * one deployment breaks the same file on every node, and that should be one message. */
 #ifndef CONTROL_NOTIFY_ANNOUNCEMENT_H
 #define CONTROL_NOTIFY_ANNOUNCEMENT_H
 

@@ -13,7 +13,10 @@
  * for the next save, because sending waits for the save to end.
  *
  * After loading, alert_tracker_verify checks which alerts are still active. Unparsable lines are skipped, which may
- * duplicate a notification. */
+ * duplicate a notification.
+ *
+ * The state is not saved for each alert, which would add a thousand writes during a rack failure, when the store is
+ * busiest. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,5 +1,8 @@
 /* The constants were measured as the growth of a server. Unlike those of the quotas, they are not rounded up, because
- * too high an estimate would take a file out of DNS that the server can hold. */
+ * too high an estimate would take a file out of DNS that the server can hold.
+ *
+ * The estimate is compared with the server's own memory limit, because a fixed limit would either end small servers or
+ * take files away from large ones. */
 #include "control/servicefile/cost.h"
 
 #include <stdlib.h>

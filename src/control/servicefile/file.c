@@ -1,5 +1,8 @@
 /* Parses a JSON file of service definitions, and enforces the rules for such files: required fields, leases and unique
- * instances. definition.c decodes each definition, in strict mode. */
+ * instances. definition.c decodes each definition, in strict mode.
+ *
+ * A file is never loaded in part, since that would look like a loss of instances. A check that rollcall cannot run is
+ * therefore only skipped with a warning, because an error would remove every service of the file. */
 #include "control/servicefile/file.h"
 
 #include <inttypes.h>

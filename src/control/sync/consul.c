@@ -1,5 +1,8 @@
 /* Passes the services in Consul's catalog to the importer. A listing is split into nodes without being parsed, and only
- * the changed nodes are read. */
+ * the changed nodes are read.
+ *
+ * Any service can put arbitrary JSON into its node's entry, through a proxy's settings. A node that cannot be parsed is
+ * therefore an outage of that node alone, or one service could freeze all others. */
 #include "control/sync/consul.h"
 
 #include <stdio.h>

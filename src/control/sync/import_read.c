@@ -2,7 +2,10 @@
  * prefix, a key contains the service name, a slash and an arbitrary suffix, which becomes the instance ID. The value
  * contains the address and port.
  *
- * The input is untrusted. An error affects only the key that is being parsed. */
+ * The input is untrusted. An error affects only the key that is being parsed.
+ *
+ * A missing priority or weight is rollcall's default and not SkyDNS's. During a migration, priority 10 would send all
+ * SRV clients to the first migrated instance, and weight 100 would send it almost none. */
 #include <jansson.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,5 +1,5 @@
 /* Decides which host gets a DNS name or an address that several hosts claim ("Names of hosts" in
- * docs/design/publish.md).
+ * docs/design/query-path.md).
  *
  * An instance with a KEEPER claims its HOST_NAME and HOST_ADDRESS. Machines behind one NAT address thus have separate
  * claims. A host is named while its claim holds both. That depends on the stored instances and tokens and on the

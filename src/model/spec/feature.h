@@ -1,4 +1,4 @@
-/* The feature levels, by which nodes and clients find whether they can work together ("Mixed versions" in
+/* The feature levels, by which nodes and clients find whether they can work together (see
  * docs/compatibility.md).
  *
  * A node rejects the arguments, peer messages and stored attributes that it does not know, so each release that adds

@@ -1,5 +1,5 @@
 /* Translates the answer mode of a service into rules for its A and AAAA records.
- * docs/design/answer.md explains the modes. */
+ * "Complete responses" in docs/design/query-path.md explains the modes. */
 #include "nameserver/answer/policy.h"
 
 #define BALANCED_ANSWERS 8 /* The default of max_answers for balanced responses. */

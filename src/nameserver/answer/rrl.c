@@ -4,7 +4,11 @@
  * 1/rate seconds, to at most one second in the future.
  *
  * The table is set-associative. A full row evicts the bucket with the most tokens. A limited network has the fewest, so
- * an attacker cannot reset its limit by sending from many other networks. */
+ * an attacker cannot reset its limit by sending from many other networks.
+ *
+ * The limit is for a network and not for a name, so random names do not evade it. A query over the limit gets an empty
+ * response of its own size and is never dropped, because an attacker could otherwise deny a client service by spoofing
+ * its address. */
 #include "nameserver/answer/rrl.h"
 
 #include <stdio.h>

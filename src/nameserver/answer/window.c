@@ -6,7 +6,10 @@
  *     members    a b c | d e f | g h i | j k l        Each window has one member of every block, so it is a sample of
  *     window     1 2 0 | 0 1 2 | 2 0 1 | 1 2 0        the whole service. The offsets vary to break regular patterns.
  *
- * A window serves as many queries as its members' weights entitle it to, and then the next one follows. */
+ * A window serves as many queries as its members' weights entitle it to, and then the next one follows.
+ *
+ * A contiguous window would not do, because instances that register together, such as canaries, would get all of its
+ * queries or none. */
 #include "nameserver/answer/window.h"
 
 #include <stdlib.h>

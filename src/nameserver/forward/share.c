@@ -4,7 +4,10 @@
  * where their names part: x.y.slow.co.uk and www.bbc.co.uk by the waiters in slow.co.uk and in bbc.co.uk. This needs no
  * knowledge of zone cuts or public suffixes, and random labels further left gain nothing.
  *
- * The counters are indexed by a keyed hash, and shares that collide are counted together. */
+ * The counters are indexed by a keyed hash, and shares that collide are counted together.
+ *
+ * Nothing is limited until a query finds no room, because a fixed limit for each zone would reject bursts to a healthy
+ * one. */
 #include "nameserver/forward/share.h"
 
 #include "base/hash.h"

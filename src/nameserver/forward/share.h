@@ -1,5 +1,5 @@
-/* Divides the DNS forwarder's slots for waiting queries (waiters) among zones, sockets and clients when they run short.
- * See docs/design/forward.md. */
+/* Divides the DNS forwarder's slots for waiting queries (waiters) among zones, sockets and clients when they run
+ * short. */
 #ifndef NAMESERVER_FORWARD_SHARE_H
 #define NAMESERVER_FORWARD_SHARE_H
 

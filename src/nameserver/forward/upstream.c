@@ -3,7 +3,11 @@
  * receive a duplicate, which detects their recovery without making a client wait.
  *
  * Timeouts rank an upstream last but never disable it, because the queried names may be at fault. Only a flood of
- * queries skips an unreachable upstream, because each attempt would replace a socket. */
+ * queries skips an unreachable upstream, because each attempt would replace a socket.
+ *
+ * There are no synthetic health checks, because a query for the root can succeed on a server that refuses everything
+ * else. A socket for every query would halve the throughput, so queries share some under load, while the others are
+ * replaced and keep the ports changing. */
 #include "nameserver/forward/upstream.h"
 
 #include "base/bucket.h"

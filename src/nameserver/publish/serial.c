@@ -2,7 +2,10 @@
  *
  * The serial is the Unix time of the latest change in milliseconds, modulo 2^32 (RFC 1982). It therefore keeps growing
  * across restarts with any store, provided that it has not run ahead of the clock. To limit that, changes within one
- * millisecond share a serial unless a client has queried the SOA between them. */
+ * millisecond share a serial unless a client has queried the SOA between them.
+ *
+ * A revision would not do: its low 32 bits can decrease at a restart, and it ignores zone files, options and the
+ * addresses of host names. */
 #include "nameserver/publish/private.h"
 
 /* Serials that are more than 2^31 ms (24 days) apart compare wrongly, so an unchanged zone gets a new one weekly. */

@@ -3,7 +3,10 @@
  *
  * A static name that is more than a supplement takes precedence, node by node, so a name may be shadowed while its
  * alias is published. A shadowed service keeps its node as an empty non-terminal, because its instance names are
- * below it. */
+ * below it.
+ *
+ * The peers names have nodes of their own, because matching the label after a failed lookup would slow down every
+ * NXDOMAIN response. */
 #include "nameserver/publish/private.h"
 
 #include <stdio.h>

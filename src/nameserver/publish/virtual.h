@@ -1,6 +1,6 @@
 /* Looks up virtual addresses, which are fixed IP addresses for services, and the instances to which they lead. See
- * docs/design/virtual.md. Pointers to a struct config_virtual are valid until the next publish_configure. Control
- * thread only. */
+ * "Virtual addresses" in docs/design/host-setup.md. Pointers to a struct config_virtual are valid until the next
+ * publish_configure. Control thread only. */
 #ifndef NAMESERVER_PUBLISH_VIRTUAL_H
 #define NAMESERVER_PUBLISH_VIRTUAL_H
 

@@ -1,6 +1,8 @@
 /* Distributes the log of DNS queries and responses to its readers, which are clients that poll with QUERIES or
- * /v1/queries. A reader has either a buffer of entries or rankings. Control thread only. See
- * docs/design/querylog.md. */
+ * /v1/queries. A reader has either a buffer of entries or rankings. Control thread only.
+ *
+ * Readers poll instead of receiving a stream, so one function serves both interfaces, every poll is authorized, and an
+ * entry is formatted only when a client is ready for it. */
 #ifndef NAMESERVER_QUERYLOG_QUERYLOG_H
 #define NAMESERVER_QUERYLOG_QUERYLOG_H
 

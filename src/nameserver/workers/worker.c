@@ -208,6 +208,7 @@ static void make_components(struct worker *w, const struct worker_deps *deps)
 
 int worker_new(const struct worker_deps *deps, const struct worker_options *o, struct worker **out)
 {
+    /* libev's io_uring backend gains little, aborts on unexpected errors, and is forbidden on many container hosts. */
     struct ev_loop *loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);
     if (loop == NULL)
         return ERR_IO;

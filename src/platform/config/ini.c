@@ -1,9 +1,12 @@
 /* Reads the INI text of the configuration and the command-line overrides into sections, keys and unparsed values.
  *
  * inih recognizes the keys. Its buffers are small, and only Debian's build can be configured, so our line reader
- * handles indentation, comments and section headings, and keeps each value (docs/design/config.md).
+ * handles indentation, comments and section headings, and keeps each value.
  *
- * Reading stops at the first error, because after an invalid section heading every key would be reported as well. */
+ * Reading stops at the first error, because after an invalid section heading every key would be reported as well.
+ *
+ * A later file overrides an earlier one. Rejecting a key that two files set would keep an operator from overriding a
+ * generated file, so the log names each such key instead. */
 #include "platform/config/ini.h"
 
 #include <ctype.h>

@@ -176,7 +176,8 @@ static void note_removed_options(struct ini_file *file)
     }
 }
 
-/* Records the first flaw of the local files, and that of the shared settings. */
+/* Records the first flaw of the local files, and that of the shared settings. The value still loads, because dropping
+ * it would widen a filter to all services, or move a zone file to another domain. */
 static void note_flaw(const struct ini_section *s, const char *key, struct config *c, const struct err *reason)
 {
     const char *label = key != NULL ? ini_label(s, key) : s->origin.label;

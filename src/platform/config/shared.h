@@ -1,5 +1,5 @@
 /* The shared settings: an INI text that an administrator publishes in the store, and that every node merges over its
- * local configuration. See docs/design/config.md.
+ * local configuration. See "Shared settings" in docs/design/cluster.md.
  *
  * - A shared value replaces the local one, whether that is from a file, the environment or the command line.
  * - A shared [section NAME] replaces the local section of that name as a whole, so it never inherits a local secret.

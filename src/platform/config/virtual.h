@@ -1,5 +1,5 @@
-/* Parses and checks the option [service NAME] virtual, which gives a service fixed addresses; see
- * docs/design/virtual.md. */
+/* Parses and checks the option [service NAME] virtual, which gives a service fixed addresses; see "Virtual addresses"
+ * in docs/design/host-setup.md. */
 #ifndef PLATFORM_CONFIG_VIRTUAL_H
 #define PLATFORM_CONFIG_VIRTUAL_H
 

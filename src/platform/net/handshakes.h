@@ -1,6 +1,9 @@
 /* Schedules the steps of incoming TLS handshakes, so that they cannot monopolize the event loop. Any client can cause
  * milliseconds of work with a ClientHello, so each step waits for the socket and then for its turn among the slices.
- * Control thread only. */
+ * Control thread only.
+ *
+ * Limiting the rate of accepts would not be enough, because a client can connect first and send all its ClientHellos
+ * later. */
 #ifndef PLATFORM_NET_HANDSHAKES_H
 #define PLATFORM_NET_HANDSHAKES_H
 

@@ -8,7 +8,10 @@
  * that option, which fails if another process has the port. The option is set afterwards, so that the others can join.
  *
  * If a port that the kernel assigned for UDP is in use for TCP, another is tried. An existing Unix socket file is
- * replaced only if it refuses connections. */
+ * replaced only if it refuses connections.
+ *
+ * The first bind is exclusive because Linux admits any process of the same user to a SO_REUSEPORT group. A second
+ * server would otherwise receive half of the queries without notice. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "platform/net/listen.h"

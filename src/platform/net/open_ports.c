@@ -43,7 +43,8 @@ static void add_socket(struct open_ports *l, struct nlmsghdr *message)
         add(l, false, &found->id.idiag_src[3], port);
 }
 
-/* Adds the sockets of one address family. Returns 0 or an errno value. */
+/* Adds the sockets of one address family. Returns 0 or an errno value. A dump is needed, because a lookup misses
+ * sockets that are bound to a device, and cannot tell a missing socket from a kernel without udp_diag. */
 static int dump(struct open_ports *l, int fd, uint8_t family, int protocol)
 {
     const struct {

@@ -1,5 +1,8 @@
 /* Moves the process to the background. The child gives the waiting parent its exit status by writing one byte to a
- * pipe. */
+ * pipe.
+ *
+ * As PID 1, the server leaves reaping to a parent, because doing it itself would race with the code that waits for
+ * scripts. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "platform/sys/daemonize.h"

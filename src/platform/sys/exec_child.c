@@ -5,7 +5,9 @@
  *
  * Descriptors are set up first, so that later failures can be reported. Supplementary groups, group and user are
  * changed in that order, because the first two steps need the privilege that the last one drops. If a call fails, the
- * child prints the failed step and exits with status 127, as a shell does. */
+ * child prints the failed step and exits with status 127, as a shell does.
+ *
+ * vfork would be cheaper, but shares the server's memory with a child that changes its user. */
 #include "config.h" /* _GNU_SOURCE */
 #include "platform/sys/exec_child.h"
 

@@ -6,7 +6,7 @@
  * NAME_module_start, which copies that struct. The objects are borrowed, and stay valid until `stop`. daemon/wiring.c
  * lists the modules and fills in the dependencies of each.
  *
- * All callbacks run on the control thread; none is on the query path. See docs/design/daemon.md. */
+ * All callbacks run on the control thread; none is on the query path. See "Modules" in docs/architecture.md. */
 #ifndef PLATFORM_SYS_MODULE_H
 #define PLATFORM_SYS_MODULE_H
 

@@ -3,7 +3,10 @@
  * Events and listings only request an inspection, and a container has one inspection at a time. Its instance therefore
  * always follows the engine's latest word, and no listing or replayed event can bring back a removed container. The
  * exceptions are a stop signal and an exit, which take effect at once, because the engine holds the container's lock,
- * and with it the inspection, while it cleans up. */
+ * and with it the inspection, while it cleans up.
+ *
+ * Podman delivers events with a delay. If a kill closely follows the start, the inspection can show the exit before the
+ * signal is known, and the exit then counts as a stop. */
 #include "agent/container/io/container.h"
 
 #include <stdlib.h>

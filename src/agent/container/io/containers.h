@@ -1,4 +1,4 @@
-/* The part of the agent that registers the containers of Docker Engine and Podman. See docs/design/agent.md. */
+/* The part of the agent that registers the containers of Docker Engine and Podman. */
 #ifndef AGENT_CONTAINER_IO_CONTAINERS_H
 #define AGENT_CONTAINER_IO_CONTAINERS_H
 

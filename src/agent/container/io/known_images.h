@@ -1,5 +1,8 @@
 /* Remembers the labels of images, because Docker's containerd image store deletes an image that containers still use
- * when a build takes its name. An ID is a hash of the image, so what is known about it never becomes wrong. */
+ * when a build takes its name. An ID is a hash of the image, so what is known about it never becomes wrong.
+ *
+ * The image that now has the name is no substitute for a deleted one, because its author could have dropped a label
+ * that the container still has. */
 #ifndef AGENT_CONTAINER_IO_KNOWN_IMAGES_H
 #define AGENT_CONTAINER_IO_KNOWN_IMAGES_H
 

@@ -5,7 +5,10 @@
  *
  * A node belongs to the tokens that may write its services. Any other token may add a guest instance (META_NODE_GUEST),
  * as applications that share a node's name do with Consul. A guest neither changes the node's entry in the catalog nor
- * prevents its removal. */
+ * prevents its removal.
+ *
+ * Rejecting guests would let one token reserve names. Ownership by age would not survive the restart of a cluster node,
+ * which does not preserve the order of registrations. */
 #include "api/http/consul/consul.h"
 #include "api/http/consul/draft.h"
 #include "api/http/consul/handlers.h"

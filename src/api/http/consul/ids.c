@@ -6,7 +6,13 @@
  *     by_text ──► newest "ext" ◄──► "ext" ◄──► "ext" ◄── by_instance
  *
  * Thousands of entries can share a string, such as a node name. Only the newest is in by_text, and the others are
- * linked to it. */
+ * linked to it.
+ *
+ * An address is a weak identity, which changes with DHCP, NAT and restarted containers, so heartbeats and
+ * deregistrations fall back to the sole instance with the ID. Many clients deregister their ID at startup, so that
+ * removes another host's instance only if it has passed and then failed. A host whose own instance was removed does not
+ * fall back, because only the failure of its heartbeats makes it register again. Listings never do, because clients
+ * delete what they find there. */
 #include "api/http/consul/ids.h"
 
 #include <stdio.h>

@@ -4,7 +4,12 @@
  * There are no objects for nodes. An instance records where it came from, and the names are derived for each request,
  * so a change of [http] agent_per_host or of the cluster's nodes rewrites nothing.
  *
- * Any client can forge X-Forwarded-For. It selects among instances, and grants no permission. */
+ * Any client can forge X-Forwarded-For. It selects among instances, and grants no permission.
+ *
+ * Each host needs an agent of its own, because Spring Cloud uses the same ID on every host, and Nomad removes each task
+ * that its agent lists and it does not run. Each agent is a node, because Traefik and Fabio merge instances with the
+ * same node and ServiceID. The guests of a standalone server share its agent, because a container returns with another
+ * address and must still replace its instance. */
 #include "api/http/consul/nodes.h"
 
 #include <inttypes.h>

@@ -6,7 +6,10 @@
  * because a ServiceID is unique per agent across the services that the token may write.
  *
  * Errors: 400 with Consul's message for an invalid request, 403 if the token may not write the service, and 500 if the
- * store is unavailable. */
+ * store is unavailable.
+ *
+ * Unlike in Consul, a reused CheckID does not move to the newer service. One server replaces many agents, so if every
+ * host called its check `health`, all instances but one would lose it and always count as healthy. */
 #include "api/http/consul/consul.h"
 #include "api/http/consul/draft.h"
 

@@ -2,7 +2,10 @@
  *
  * libmicrohttpd gives each connection one buffer of a fixed size, and fills it with zeros after each request, which
  * makes all its pages resident. The server returns those pages to the kernel once a connection is no longer among the
- * most recently used. That cannot change the contents, because it returns only pages of zeros. */
+ * most recently used. That cannot change the contents, because it returns only pages of zeros.
+ *
+ * The library maps a buffer of this size anew for each connection, so its page faults are the price of large
+ * headers. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <linux/tcp.h> /* The C libraries' struct tcp_info lacks the counters. */

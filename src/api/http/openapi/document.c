@@ -1,4 +1,7 @@
-/* GET /v1/openapi.json: generates the OpenAPI description from the route tables and the types that they name. */
+/* GET /v1/openapi.json: generates the OpenAPI description from the route tables and the types that they name.
+ *
+ * The version is 3.0, which more client generators read than 3.1. The schemas describe the usual form of a request,
+ * because one that had every accepted spelling would make each member a union of types. */
 #include <ctype.h>
 #include <stdio.h>
 

@@ -13,7 +13,10 @@
  *
  * After a framing error, the server sends an error and closes the connection. It lingers until the client stops
  * sending, because closing with unread data would reset the connection and lose the error. A connection is also dropped
- * if its output exceeds the limit, or if its watch falls behind the change log. */
+ * if its output exceeds the limit, or if its watch falls behind the change log.
+ *
+ * Backpressure comes before that limit, because bulk loaders write all their requests first and read the replies
+ * later. */
 #include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>

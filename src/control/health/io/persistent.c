@@ -2,7 +2,10 @@
  *
  * A test blocks a server that has no second worker until `wait_ms` has passed, so tests are rare: a leaky bucket allows
  * a few in a row, and then one a minute. A connection that cannot be tested is released. The regular replacement of a
- * persistent connection needs no test, because the old connection is its predecessor. */
+ * persistent connection needs no test, because the old connection is its predecessor.
+ *
+ * The proof applies to one connection and not to the endpoint, because a second prober could obtain it while the first
+ * reconnects. */
 #include "config.h" /* _GNU_SOURCE */
 #include "control/health/io/persistent.h"
 

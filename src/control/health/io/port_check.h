@@ -2,7 +2,7 @@
  * runs this check for the instances of its own host. The port passes while the kernel lists a listener for it, and
  * nothing is sent to that. A refused connection is a warning, which the server puts to the test
  * (control/health/witness.h). Only for an instance without other checks whose port has lost its listener, it is a
- * failure, like that of an adaptive TCP check. See "The port check" in docs/design/lease-client.md. */
+ * failure, like that of an adaptive TCP check. See "The port check" in docs/design/registry.md. */
 #ifndef CONTROL_HEALTH_IO_PORT_CHECK_H
 #define CONTROL_HEALTH_IO_PORT_CHECK_H
 

@@ -47,7 +47,8 @@
 #define POOL_MAX        128   /* maximum number of spare libcurl handles kept for reuse */
 #define TEST_TIMEOUT_MS 10000 /* of a concurrency test, so that a target that was blocked can still send its response */
 
-/* The tail of a body is what follows the first REQUEST_BODY_MAX bytes. It is counted in blocks of that size. */
+/* The tail of a body is what follows the first REQUEST_BODY_MAX bytes. It is counted in blocks of that size. It is read
+ * and discarded, because a server such as node_exporter logs an error for every write after a hangup. */
 #define TAIL_BLOCKS_MAX   64 /* With the start of the body, that makes 4 MiB. */
 #define TAIL_TIMEOUT_MS   1000
 #define TAIL_BLOCK_GAP_MS 1  /* All probes together read 64 MiB of tails a second. */

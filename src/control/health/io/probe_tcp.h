@@ -1,6 +1,8 @@
 /* Runs the health probes that test whether a TCP port at an IP address accepts connections. They reset the connection
  * before its handshake is complete, so the target's program does not see it. Targets with a host name go to probe_net.h
- * instead, which caches lookups. */
+ * instead, which caches lookups.
+ *
+ * MariaDB would log each completed handshake, and block the host after 100 of them. */
 #ifndef CONTROL_HEALTH_IO_PROBE_TCP_H
 #define CONTROL_HEALTH_IO_PROBE_TCP_H
 

@@ -1,6 +1,9 @@
 /* Decides where a network probe connects, for every check type and after every redirect.
  *
- * Consul runs a check on the instance's host, so in a check with mode=consul, a loopback host means that host. */
+ * Consul runs a check on the instance's host, so in a check with mode=consul, a loopback host means that host.
+ *
+ * A loopback host is replaced at probe time and not at registration, because in a cluster another node may take over
+ * the check. */
 #ifndef CONTROL_HEALTH_IO_TARGET_H
 #define CONTROL_HEALTH_IO_TARGET_H
 

@@ -6,7 +6,10 @@
  *
  * This code must not block. When libcurl closes a connection that failed before authentication, it waits up to two
  * minutes for the reply to QUIT, so the socket is shut down for reading first. CA certificates are loaded once
- * (platform/net/tls.h), because libcurl would spend 14 ms loading them for each multi handle. */
+ * (platform/net/tls.h), because libcurl would spend 14 ms loading them for each multi handle.
+ *
+ * TLS is required of a remote mail server by default, because an attacker could strip an optional STARTTLS and capture
+ * the password. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>

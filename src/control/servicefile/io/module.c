@@ -7,7 +7,10 @@
  *
  * An invalid or unreadable file is reported once per version, and its last valid contents stay in effect. If the
  * directory cannot be listed, nothing changes. A file that gains a command keeps its instances too, until the agent on
- * this host has registered its own. */
+ * this host has registered its own.
+ *
+ * Unlike the main configuration, an invalid file does not prevent startup. The directory has many authors, and one
+ * team's mistake must not remove the others' services after an unattended restart. */
 #include "control/servicefile/io/module.h"
 
 #include <inttypes.h>

@@ -202,6 +202,7 @@ int sqlite_schema_check_version(sqlite3 *db, const char *path, const char *advic
     return 0;
 }
 
+/* An unknown table alone does not stop the server, because it may belong to a backup tool. */
 int sqlite_schema_identify(sqlite3 *db, const char *path, bool *is_empty, struct err *e)
 {
     struct file_identity file = {0};

@@ -1,5 +1,5 @@
-/* Serves the instances of a running Consul together with the registered ones; see docs/design/sync.md. It also runs
- * without [consul] import, to remove what an earlier import has left. */
+/* Serves the instances of a running Consul together with the registered ones; see "Imported instances" in
+ * docs/design/registry.md. It also runs without [consul] import, to remove what an earlier import has left. */
 #ifndef CONTROL_SYNC_IO_CONSUL_MODULE_H
 #define CONTROL_SYNC_IO_CONSUL_MODULE_H
 

@@ -3,7 +3,11 @@
  * One timer drives the cycle: request, apply the listing in steps, pause.
  *
  * The wait is short, because a blocked query reveals neither a lost leader nor a changed ACL. It also bounds the delay
- * after Consul's index has gone backwards. */
+ * after Consul's index has gone backwards.
+ *
+ * /v1/internal/ui/nodes is not a promised API, but it is the only consistent view over one connection. A query for each
+ * service would exceed Consul's limit on connections, /v1/catalog/services does not say what has changed, and
+ * /v1/health/state/any has no addresses. rollcalld does not serve it, so an import cannot loop. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "control/sync/io/consul_watch.h"

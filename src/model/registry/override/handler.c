@@ -1,5 +1,8 @@
 /* Implements the callbacks that run when an operator's override, such as a weight or the drain of a host, is written.
- * They merge it with the stored one, mark its target for an update, and compute how long a host's drain takes. */
+ * They merge it with the stored one, mark its target for an update, and compute how long a host's drain takes.
+ *
+ * The drain that a machine sets for itself records its machine ID, so that it ends when another machine takes over the
+ * address. */
 #include "model/registry/override/apply.h"
 
 #include <string.h>

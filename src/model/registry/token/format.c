@@ -1,4 +1,7 @@
-/* Validates the names of access tokens, and encodes and decodes the text in which the registry stores a token. */
+/* Validates the names of access tokens, and encodes and decodes the text in which the registry stores a token.
+ *
+ * The earlier secrets are part of the value. A setting for each would need a second write, and let one name displace
+ * the others. */
 #include "model/registry/token/token.h"
 
 #include <inttypes.h>

@@ -1,7 +1,7 @@
 /* Selects the addresses of an A or AAAA response so that the load stays balanced (`answer = balanced`). An address may
  * follow the first one only if that does not change the shares, whether the client takes the first address, sorts them
- * (RFC 6724 section 6) or receives them shuffled. docs/design/answer.md derives the rule. These functions do not
- * allocate and know nothing about DNS messages. */
+ * (RFC 6724 section 6) or receives them shuffled. "Balanced responses" in docs/design/query-path.md derives the rule.
+ * These functions do not allocate and know nothing about DNS messages. */
 #ifndef NAMESERVER_ANSWER_DB_BALANCE_H
 #define NAMESERVER_ANSWER_DB_BALANCE_H
 

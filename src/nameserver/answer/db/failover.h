@@ -1,5 +1,5 @@
 /* Lists the remote clusters to which a DNS query fails over when its name has no local instance to serve. The list is
- * read by forward_submit. See docs/decisions/0021-remote-clusters-as-subdomains.md. */
+ * read by forward_submit. See "Cross-cluster failover" in docs/design/forwarding.md. */
 #ifndef NAMESERVER_ANSWER_DB_FAILOVER_H
 #define NAMESERVER_ANSWER_DB_FAILOVER_H
 

@@ -5,7 +5,9 @@
  *
  * The writer never moves entries that readers may be probing. Insertion fills an empty slot or a tombstone, and removal
  * leaves a tombstone. An overfull shard is replaced by a copy without tombstones and retired. A concurrent reader sees
- * either the old or the new value of a slot. */
+ * either the old or the new value of a slot.
+ *
+ * The key is the whole name, because a tree of labels would cost two cache misses for each label. */
 #include "nameserver/answer/db/table.h"
 
 #include <string.h>

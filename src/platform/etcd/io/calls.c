@@ -307,8 +307,8 @@ static struct etcd_watcher *call_watch(struct etcd *e, const struct etcd_watch *
     struct etcd_caller k = {.client = client_of(e), .method = &method, .arg = w};
     struct etcd_watch request = *watch;
     *w = (struct etcd_watcher){.handler = *h, .next = watch->from};
-    /* Starting one revision early makes etcd report a compaction that has discarded deletes (docs/design/cluster.md).
-     * But that revision may be the one that exceeded the buffer, in which case every watch would fail again. */
+    /* Starting one revision early makes etcd report a compaction that has discarded deletes. But that revision may be
+     * the one that exceeded the buffer, in which case every watch would fail again. */
     if (request.from > 1 && !k.client->was_watch_too_large)
         request.from--;
     k.client->was_watch_too_large = false;

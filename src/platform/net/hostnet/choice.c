@@ -1,5 +1,9 @@
 /* Chooses the host's default IP address, at which other hosts reach the programs on this one. Each step of the rule
- * gives addresses a cost, and the lowest cost wins. */
+ * gives addresses a cost, and the lowest cost wins.
+ *
+ * A tunnel counts only if it has its own route to etcd, as a mesh network does, or if the host has no uplink. In a tie
+ * the previous address stays, because refusing to start would leave the host without DNS. The listeners decide only if
+ * none is in the network of the default route; otherwise a web page on a VPN would move the services there. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "platform/net/hostnet/choice.h"

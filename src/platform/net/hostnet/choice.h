@@ -1,5 +1,5 @@
 /* The rule that chooses the host's default address, at which other hosts reach the programs on this one. A tunnel that
- * takes over the default route does not change the result. docs/design/net.md gives the reasons. */
+ * takes over the default route does not change the result. */
 #ifndef PLATFORM_NET_HOSTNET_CHOICE_H
 #define PLATFORM_NET_HOSTNET_CHOICE_H
 

@@ -1,5 +1,5 @@
 /* The host's network at one moment: its interfaces, their addresses and its default routes. The hostnet module owns the
- * server's copy and keeps it current; see docs/design/net.md. Nothing here makes a system call. */
+ * server's copy and keeps it current. Nothing here makes a system call. */
 #ifndef PLATFORM_NET_HOSTNET_HOSTNET_H
 #define PLATFORM_NET_HOSTNET_HOSTNET_H
 

@@ -21,7 +21,8 @@
 /* A VPN covers the Internet with two /1 routes, or with a list of short prefixes that omits the private networks. */
 #define BROAD_PREFIX_MAX 8
 
-/* The destinations whose routes stand for "the Internet": the addresses of a.root-servers.net. */
+/* The destinations whose routes stand for "the Internet": the addresses of a.root-servers.net. Asking the kernel for
+ * those routes covers the policy rules of wg-quick and the two /1 routes of OpenVPN without interpreting either. */
 static const struct hostnet_ip public_v4 = {4, {198, 41, 0, 4}};
 static const struct hostnet_ip public_v6 = {16, {0x20, 0x01, 0x05, 0x03, 0xba, 0x3e, [13] = 0x02, [15] = 0x30}};
 

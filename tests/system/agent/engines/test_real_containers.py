@@ -252,7 +252,7 @@ def test_only_a_crash_raises_an_alert(host):
     ends = [("", "kill", True), ("--rm", "kill", True), ("", "kill --signal HUP", True), ("", "stop -t 1", False),
             ("--rm", "stop -t 1", False), ("", "rm --force", False)]
     options = "-l rollcall.service=web --expose 80 --stop-timeout 1"
-    # Once the last one is served, the agent has read the start events of the others; see docs/design/agent.md.
+    # Once the last one is served, the agent has read the start events of the others.
     host.wait_served(*(host.start_container(f"web{number}", f"{options} {option}", fails_on_hangup)
                        for number, (option, _, _) in enumerate(ends)))
     for number, (option, command, is_crash) in enumerate(ends):

@@ -40,7 +40,7 @@ def ports_in(s, *labels):
 
 
 def chosen(members, grades, findings):
-    """The rule of docs/architecture.md."""
+    """The rule of rollcall-health(7)."""
     up, doubtful, last_resorts = ([m for m in members if grades[m.port] == grade]
                                   for grade in ("up", "doubtful", "last_resort"))
     n = collections.Counter(findings[m.port] for m in members)
