@@ -1,5 +1,8 @@
 /* Serves the web page and its embedded files. The Content-Security-Policy allows only resources from this server, so
- * untrusted names and check output cannot load or run anything. */
+ * untrusted names and check output cannot load or run anything.
+ *
+ * The page uses no framework, which would be larger than it, and would add a toolchain that ages faster than the
+ * server. */
 #include <string.h>
 
 #include "base/array.h"

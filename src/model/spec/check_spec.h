@@ -58,8 +58,8 @@ enum __attribute__((packed)) check_type {
     CHECK_UDP
 };
 
-/* A parsed check. A million instances may each have one, so its strings are stored compactly in a buffer that the
- * parser's caller provides. The strings are never NULL. String options have no member; see check_option. */
+/* A parsed check. There may be a million, so its strings, which are never NULL, are in the buffer of the
+ * parser's caller. To copy a check, parse its text again. String options have no member; see check_option. */
 struct check_spec {
     /* The source text with white space normalized. Two specs are the same check if their texts are equal. */
     const char *text;
