@@ -368,14 +368,6 @@ static void run_nodes(void)
     }
 }
 
-static void run_features(void)
-{
-    const struct node_list *list = cluster_nodes(node.cluster);
-    struct buf text = {0};
-    buf_printf(&text, " level %" PRIu32, nodes_feature_level(list));
-    print_result(&text);
-}
-
 static void run_members(void)
 {
     struct cluster_member m;
@@ -949,7 +941,6 @@ static const struct script_command {
     {"counters", run_counters, false},
     {"nodes", run_nodes, false},
     {"saved-nodes", run_saved_nodes, false},
-    {"features", run_features, false},
     {"members", run_members, false},
     {"stalled", run_stalled, false}, /* stalled SECONDS: whether the latest iteration may still acknowledge then */
     {"token", run_token, false},     /* token NODE [token=]: whether this node accepts the token of that one */

@@ -25,7 +25,6 @@
 
 #define REPLY_NEVER            "never"
 #define REPLY_CLOSE            "close"
-#define HELLO_LEVEL_0(version) "%3\r\n+rollcall_protocol\r\n:1\r\n+feature_level\r\n:0\r\n+version\r\n+" version
 
 enum { NET_INTERRUPT_FD = 900, NET_TASK_FD };
 

@@ -19,11 +19,10 @@ from cli_process import CliProcess
 from fake_engine import FakeEngine
 from listing import instance, listed, pairs
 from ports import free_port
-from waiting import TIMEOUT_S, lasts, wait_until
+from waiting import lasts, wait_until
 
 pytestmark = pytest.mark.seconds(120)
 
-OLD_LEVEL = 5  # the feature level of the previous release
 STEADY, CHANGING = "127.0.0.2", "127.0.0.3"  # The first stays healthy, so that no rule protects a last instance.
 
 
@@ -72,12 +71,6 @@ def info(server, field):
 
 def feature_level(server):
     return pairs(server.call("HELLO")).get("feature_level")
-
-
-def leave_key(c, name, directory="holders"):
-    """Writes the key of a node whose release is older than the previous one."""
-    value = f"address 127.0.0.1:9\ntoken t\nincarnation 1\nfeature_level {OLD_LEVEL - 1}\noldest_level 2\n"
-    c.etcd.ctl("put", f"/rollcall/{directory}/{name}", value)
 
 
 def wait_served(servers, service, *addresses):
@@ -273,7 +266,7 @@ def test_clients_use_a_mixed_cluster(mixed, start_agent, programs, script, tmp_p
     assert_nothing_was_rejected(nodes)
 
 
-def test_nodes_are_upgraded_one_at_a_time(cluster, server, programs):
+def test_nodes_are_upgraded_one_at_a_time(cluster, programs):
     c = cluster(nodes=0)
     addresses = {name: f"127.0.0.1:{free_port()}" for name in ("dns", "registry", "http")}
     a = c.add("a", programs=programs["old"])
@@ -284,13 +277,13 @@ def test_nodes_are_upgraded_one_at_a_time(cluster, server, programs):
     a.use_programs(programs["new"])
     a.restart()
     c.wait_answer("web", [STEADY, CHANGING])
-    assert feature_level(a) == feature_level(b) == OLD_LEVEL
+    b.restart()  # The old release reads the feature level in the key of the new node.
+    c.wait_answer("web", [STEADY, CHANGING])
+    assert feature_level(a) == feature_level(b) == 5 and "features_limited" not in b.log()
 
     b.use_programs(programs["new"])
     b.replace()
     c.wait_answer("web", [STEADY, CHANGING])
-    own_level = feature_level(server())
-    wait_until(lambda: feature_level(a) == feature_level(b) == own_level)
 
 
 @pytest.mark.parametrize("release", ["old", "new"])
@@ -346,44 +339,6 @@ def test_nodes_agree_on_503_and_429(mixed, start_agent, programs, tmp_path):
         for_each(services, follow_statuses)
         assert not any("BADARG" in agent.log() for web in services for agent in web.agents)
         assert_nothing_was_rejected(nodes)
-
-
-def test_client_passes_over_an_old_node_that_is_starting(server, cluster, programs):
-    """Such a node reports the lowest feature level that it works beside."""
-    s, address = server(), f"127.0.0.1:{free_port()}"
-    starting = cluster(nodes=0).add("a", start=False, programs=programs["old"], registry=address,
-                                    options={"etcd.endpoints": "127.0.0.1:1"})
-    starting.launch()
-    starting.wait_log("event=etcd_failing")
-    with pytest.raises(redis.ResponseError, match="UNAVAILABLE"):
-        redis.Redis.from_url(f"redis://{address}").execute_command("REGISTER", "web", STEADY, 80, "HOLDER", "h")
-    with CliProcess(s, "-s", f"{address},{s.ready['registry'][0]}", "register", "--keep", "web", STEADY, 80):
-        wait_served([s], "web", STEADY)
-
-
-def test_node_does_not_join_a_running_node_that_is_too_old(cluster):
-    c = cluster(nodes=0)
-    c.etcd.ctl("put", "/rollcall/epoch", "format 1\n")
-    for directory in "holders", "nodes":
-        leave_key(c, "ancient", directory=directory)
-    b = c.add("b", start=False)
-    b.expected_status = 1
-    b.launch()
-    assert b.process.wait(TIMEOUT_S) == 1 and b.log().count("event=node_too_old node=ancient") == 1
-    assert [key for key in c.etcd.keys() if key.endswith("/b")] == []
-
-
-def test_stopped_cluster_of_any_age_starts_and_a_late_old_node_locks_nobody_out(cluster):
-    c = cluster(nodes=0)
-    c.etcd.ctl("put", "/rollcall/epoch", "format 1\n")
-    for name in "abc":
-        leave_key(c, name)
-    a, b = c.add("a"), c.add("b")
-    b.wait_log("event=features_limited node=c")
-    leave_key(c, "late")
-    a.restart()
-    b.call("REGISTER", "web", STEADY, 80, "HOLDER", "h")
-    c.wait_answer("web", [STEADY])
 
 
 def test_old_node_serves_what_the_name_has_chosen(mixed):

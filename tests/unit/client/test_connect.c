@@ -292,15 +292,6 @@ static void stream_has_no_timeout(void **state)
 
 /* ── requests ── */
 
-static void server_is_too_old_by_its_version_and_not_by_its_level(void **state)
-{
-    net_reply("HELLO", HELLO_LEVEL_0("2.2.0"));
-    assert_int_equal(client_open(&client, &e), 0);
-    net_reply("HELLO", HELLO_LEVEL_0("2.1.0"));
-    assert_int_equal(client_open(&client, &e), ERR_FORMAT);
-    assert_non_null(strstr(e.text, "has version 2.1.0, but this client needs 2.2 or later; upgrade the servers first"));
-}
-
 static void timeout_on_an_unusual_port_gets_a_hint(void **state)
 {
     net_a->reply_ms = NEVER;
@@ -430,7 +421,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(task_runs_while_a_request_waits, set_up, tear_down),
         cmocka_unit_test_setup_teardown(overdue_task_runs_at_once, set_up, tear_down),
         cmocka_unit_test_setup_teardown(stream_has_no_timeout, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(server_is_too_old_by_its_version_and_not_by_its_level, set_up, tear_down),
         cmocka_unit_test_setup_teardown(timeout_on_an_unusual_port_gets_a_hint, set_up, tear_down),
         cmocka_unit_test_setup_teardown(empty_token_file_is_an_error, set_up, tear_down),
         cmocka_unit_test_setup_teardown(refusal_says_why_no_token_was_sent, set_up, tear_down),

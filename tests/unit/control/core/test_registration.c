@@ -43,7 +43,7 @@ static int teardown(void **state)
 
 static void join_cluster(void)
 {
-    nodes = (struct node_list){.self = &self, .find = find_node, .feature_level = FEATURE_LEVEL_OWN};
+    nodes = (struct node_list){.self = &self, .find = find_node};
     registry_set_nodes(f.registry, &nodes);
     registry_set_host(f.registry, self.name, &own_addresses, 0);
 }

@@ -318,8 +318,7 @@ static void join(const char *peer)
     f.self = (struct node_info){.name = "m", .is_live = true, .next = &f.peer};
     f.nodes = (struct node_list){.self = &f.self,
                                  .report = report_node,
-                                 .set_reads_consul = set_reads_consul,
-                                 .feature_level = FEATURE_LEVEL_OWN};
+                                 .set_reads_consul = set_reads_consul};
 }
 
 /* Submits a client's request for the instance web/x, unless the event names another. */
