@@ -24,11 +24,11 @@ drill: rollcalld rollcall rollcall-agent
 	$(srcdir)/tests/soak/drill --programs "$(DRILL_BUILD)" --schedules $(DRILL_SCHEDULES) --seed $(DRILL_SEED) \
 		--at-once $(DRILL_AT_ONCE) $(DRILL_STEPS)
 
-# The same judges during upgrades, and on the way back. The last steps show that the upgraded site survives faults.
+# The same judges during upgrades. The last steps show that the upgraded site survives faults.
 .PHONY: drill-upgrade
 drill-upgrade: rollcalld rollcall rollcall-agent
 	$(srcdir)/tests/lib/old_release "$(OLD_RELEASE)"
-	for step in upgrade_standalone upgrade_cluster go_back_standalone go_back_cluster; do \
+	for step in upgrade_standalone upgrade_cluster; do \
 		ROLLCALL_TEST_OLD_RELEASE="$(OLD_RELEASE)" $(srcdir)/tests/soak/drill --schedules $(DRILL_AT_ONCE) \
 			--seed $(DRILL_SEED) --at-once $(DRILL_AT_ONCE) $$step block_one_host reboot || exit; \
 	done

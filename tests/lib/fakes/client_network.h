@@ -23,8 +23,8 @@
 #define NET_START_MS 1000000
 #define NET_SERVERS  4
 
-#define REPLY_NEVER            "never"
-#define REPLY_CLOSE            "close"
+#define REPLY_NEVER "never"
+#define REPLY_CLOSE "close"
 
 enum { NET_INTERRUPT_FD = 900, NET_TASK_FD };
 

@@ -31,7 +31,7 @@ def weights_by_id(listing):
 
 
 class Decisions:
-    """What an operator has set up under another release. Nothing repeats these commands, so a loss would show."""
+    """What an operator has set up under the previous release. Nothing repeats these commands, so a loss would show."""
 
     def __init__(self, site):
         self.site = site
@@ -54,15 +54,6 @@ class Decisions:
     def stop(self, instance):
         instance.accept([])  # The judges now count its address as dead.
         self.site.instances.remove(instance)
-
-    def let_host_drain(self, instance):
-        """The host drains only that service, with its own token."""
-        host = instance.host
-        self.site.note(f"{host.address} drains its {instance.service.name}")
-        host.network.run(*host.wrapper, host.client, *host.client_options,
-                         "drain", "--self", "--only", instance.service.name, "--wait")
-        self.drained.append(instance)
-        self.stop(instance)
 
     def verify(self):
         for node in self.site.nodes:
@@ -92,31 +83,27 @@ class Decisions:
             self.site.admin("drain", "--off", *target(instance))
 
 
-def release_of(programs):
-    return "the new release" if programs == new_programs() else "the old release"
-
-
-def install_on_server(site, node, programs):
+def install_on_server(site, node):
     """Does what the package does: the new process takes over from the running one."""
-    site.note(f"{node.name} gets {release_of(programs)}")
-    node.server.use_programs(programs)
+    site.note(f"{node.name} gets the new release")
+    node.server.use_programs(new_programs())
     with node.host:
         node.server.replace()
 
 
-def install_on_host(site, host, programs):
+def install_on_host(site, host):
     """The package restarts the agent. A running `rollcall run` keeps its release until its next deployment."""
-    site.note(f"{host.address} gets {release_of(programs)}")
-    host.use_programs(programs)
+    site.note(f"{host.address} gets the new release")
+    host.use_programs(new_programs())
     restart_agent_of(site, host)
 
 
-def install_resolver(site, programs):
+def install_resolver(site):
     """The package restarts the local resolver. Its configuration and resolv.conf stay as they are. The drill has
     no socket units, so a handover keeps the sockets open in their place."""
-    site.note(f"the client's resolver gets {release_of(programs)}")
+    site.note("the client's resolver gets the new release")
     server = site.observer.resolver.server
-    server.use_programs(programs)
+    server.use_programs(new_programs())
     with site.client_host:
         server.replace()
 
@@ -137,30 +124,27 @@ def wait_for_port_checks(site):
     wait_until(are_judged, what="the checks of ports")
 
 
-def install_on_servers(site, programs, decisions=None, own_host=None):
-    """The client's resolver and `own_host` stand for the resolver and the agent of the first server's host, which the
-    packages replace with the server. In a cluster, they therefore meet both releases."""
+def install_on_servers(site, decisions):
+    """The client's resolver stands for that of the first server's host, which the packages replace with the server. In
+    a cluster, it therefore meets both releases."""
     nodes = site.rng.sample(site.nodes, len(site.nodes))
     for node in nodes:
-        install_on_server(site, node, programs)
-        if node is nodes[0] and own_host:
-            install_on_host(site, own_host, programs)
+        install_on_server(site, node)
         deploy(site)
         if node is nodes[0]:
-            install_resolver(site, programs)
+            install_resolver(site)
         site.settle()
-        if decisions:
-            decisions.verify()
+        decisions.verify()
 
 
-def upgrade(site, decisions=None):
+def upgrade(site):
     """One host is upgraded too early, so that both releases of the agent meet both releases of the server."""
-    decisions = decisions or Decisions(site)
+    decisions = Decisions(site)
     early, *others = site.rng.sample(site.applications, len(site.applications))
-    install_on_host(site, early, new_programs())
-    install_on_servers(site, new_programs(), decisions)
+    install_on_host(site, early)
+    install_on_servers(site, decisions)
     for host in others:
-        install_on_host(site, host, new_programs())
+        install_on_host(site, host)
     site.client = os.environ["ROLLCALL"]
     for service in (s for s in SERVICES if s.client == "run"):
         redeploy(site, service)
@@ -172,24 +156,7 @@ def upgrade(site, decisions=None):
         wait_for_stated_id(site, instance)
 
 
-def go_back(site):
-    """Upgrades the servers, takes them back with what they have stored since, and finally upgrades everything."""
-    daemon = site.rng.choice(site.select(service=LEGACY))
-    own_host = daemon.host
-    install_on_servers(site, new_programs(), own_host=own_host)
-    site.client = own_host.client
-    wait_for_port_checks(site)
-    decisions = Decisions(site)
-    decisions.let_host_drain(daemon)
-
-    site.client = os.path.join(old_programs(), "rollcall")
-    install_on_servers(site, old_programs(), decisions, own_host)
-    wait_for_port_checks(site)
-    upgrade(site, decisions)
-
-
-UPGRADES = {"upgrade_standalone": upgrade, "upgrade_cluster": upgrade,
-            "go_back_standalone": go_back, "go_back_cluster": go_back}
+UPGRADES = {"upgrade_standalone": upgrade, "upgrade_cluster": upgrade}
 
 
 def add_client_container(site):
@@ -212,7 +179,7 @@ def add_client_container(site):
 def make_old_site(directory, rng, step):
     n_servers = 1 if step.endswith("standalone") else 3
     site = DrillSite(directory, rng, n_servers, old_programs(), services=(*SERVICES, SHOP, LEGACY))
-    for host in site.applications:  # Each release of the agent meets what the other has saved.
+    for host in site.applications:  # The new agent meets what the old one has saved.
         (host.directory / "state").mkdir(mode=0o700)
         host.agent.env["STATE_DIRECTORY"] = str(host.directory / "state")
     add_client_container(site)

@@ -36,14 +36,19 @@ class FakeSystemdHost:
         self.name, self.network, self.address = name, network, network.address
         self.etc = re.search("^etc=(.*)", (PROGRAMS / "rollcall-cluster").read_text(), re.MULTILINE)[1]
         self.state = f"{self.etc}/cluster"
-        path = [FAKES, PROGRAMS, Path(tools.find("etcd")).parent, "/usr/sbin:/usr/bin:/sbin:/bin"]
-        self.env = {"PATH": ":".join(map(str, path)), "ETC": self.etc, "CONFIG": f"{self.etc}/rollcalld.conf"}
+        self.env = {"ETC": self.etc, "CONFIG": f"{self.etc}/rollcalld.conf"}
+        self.use_programs(PROGRAMS)
         with network:
             self.process = subprocess.Popen(
                 ["unshare", "--mount-proc", "--pid", "--uts", "--fork", "--kill-child", "bash", "-ec", BOOT, name],
                 env=self.env, stdout=subprocess.PIPE, text=True, umask=0o022)
         assert self.process.stdout.readline() == "booted\n"
         self.init = Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text().strip()
+
+    def use_programs(self, directory):
+        """Selects the build for later commands. Running programs stay."""
+        path = [FAKES, directory, Path(tools.find("etcd")).parent, "/usr/sbin:/usr/bin:/sbin:/bin"]
+        self.env["PATH"] = ":".join(map(str, path))
 
     def power_off(self):
         """Prints the ends of the logs, which pytest shows if the test has failed."""

@@ -15,7 +15,7 @@ from agent_site import put
 from dns_client import DnsClient
 from listing import ids, listed
 from ports import free_ports
-from rollcall_server import Server
+from rollcall_server import Server, ServerError
 from waiting import wait_until
 
 RELEASES = sorted(Path(__file__).parent.glob("[0-9]*"))
@@ -209,3 +209,21 @@ def test_remembered_port(server, start_agent, lone_host, samples, tmp_path, stat
         else:
             s = server(dev=False, config="", options={"server.state_dir": directory, "registry.services_dir": files})
         wait_until(lambda: [row["state"] for row in listed(s, "cache")] == ["critical"])
+
+
+@pytest.mark.parametrize("change", ["UPDATE instance SET attributes = 'rack r1'",
+                                    "UPDATE setting SET value = CAST(value || 'rack r1' || char(10) AS BLOB)",
+                                    "PRAGMA user_version = 99"], ids=["attribute", "override", "schema"])
+def test_server_says_that_a_store_is_newer(server, change):
+    s = server(options={"store.type": "sqlite", "store.path": "{directory}/registry.db"})
+    s.call("REGISTER", "web", "127.0.0.2", 80)
+    s.call("HOST", "127.0.0.2", "DRAIN")
+    s.stop()
+    path = Path(s.path("registry.db"))
+    with store_file.edit(path) as db:
+        db.execute(change)
+    before = path.read_bytes()
+    with pytest.raises(ServerError, match="from a newer release") as refusal:
+        s.start()
+    assert "delete" not in str(refusal.value) and "--repair" not in str(refusal.value)
+    assert path.read_bytes() == before

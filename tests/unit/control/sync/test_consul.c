@@ -316,9 +316,7 @@ static void join(const char *peer)
 {
     f.peer = (struct node_info){.name = peer, .is_live = true, .is_listed = true};
     f.self = (struct node_info){.name = "m", .is_live = true, .next = &f.peer};
-    f.nodes = (struct node_list){.self = &f.self,
-                                 .report = report_node,
-                                 .set_reads_consul = set_reads_consul};
+    f.nodes = (struct node_list){.self = &f.self, .report = report_node, .set_reads_consul = set_reads_consul};
 }
 
 /* Submits a client's request for the instance web/x, unless the event names another. */

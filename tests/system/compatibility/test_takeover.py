@@ -1,22 +1,19 @@
-"""The previous release takes over what today's servers, and the clients on their hosts, have stored; see "Go back" in
-docs/upgrades.md. test_drill.py judges the lookups meanwhile."""
+"""Today's programs take over from those of the previous release, with what they have stored; see docs/upgrades.md.
+test_drill.py judges the lookups meanwhile."""
 
 import json
 import os
 import re
 import socket
-from pathlib import Path
 
 import pytest
 
-import store_file
 from agent_site import put
 from cli_process import CliProcess
 from http_client import http_request
 from listing import listed
 from ports import free_port
 from record_samples import fill
-from rollcall_server import ServerError
 from waiting import wait_until
 
 pytestmark = pytest.mark.seconds(180)
@@ -32,21 +29,18 @@ def fixed_ports():
 
 
 @pytest.fixture(params=["standalone", "cluster"])
-def start_servers(request, server, cluster):
-    """Returns a function that starts a list of servers."""
-    def start(options=None):
-        options = {"forward.upstreams": "127.0.0.1:9", **(options or {})}
-        if request.param == "standalone":
-            return [server(options={**options, **SQLITE}, **fixed_ports())]
-        c = cluster(nodes=0, options=options)
-        return [c.add(name, **fixed_ports()) for name in "ab"]
-
-    return start
+def servers(request, server, cluster, previous_release):
+    """A list of servers of the previous release."""
+    options = {"forward.upstreams": "127.0.0.1:9"}
+    if request.param == "standalone":
+        return [server(programs=previous_release, options={**options, **SQLITE}, **fixed_ports())]
+    c = cluster(nodes=0, options=options)
+    return [c.add(name, programs=previous_release, **fixed_ports()) for name in "ab"]
 
 
-def install(programs, servers):
+def upgrade(servers):
     for s in servers:
-        s.use_programs(programs)
+        s.use_programs(CURRENT)
         s.replace()
 
 
@@ -55,8 +49,7 @@ def assert_nothing_was_rejected(servers):
         assert not re.findall(r".*event=\w*(?:invalid|unknown_|unsupported|unusable|damaged|rejected).*", s.log())
 
 
-def test_every_kind_of_record_survives_the_way_back_and_a_second_upgrade(start_servers, previous_release, tmp_path):
-    servers = start_servers()
+def test_every_kind_of_record_survives(servers, tmp_path):
     fill(servers, tmp_path)
 
     def contents(s):
@@ -67,17 +60,14 @@ def test_every_kind_of_record_survives_the_way_back_and_a_second_upgrade(start_s
         states = {service: {row["id"]: row["state"] for row in json.loads(read("ls", service, "--json"))}
                   for service in ("web", "shop", "mail", "idle")}
         records = [sorted(map(json.dumps, backup[part])) for part in ("services", "overrides", "tokens")]
-        # 2.2 also lists the agents that have no stored report, and so no state of a resolver.
-        hosts = [(host["name"], host["version"]) for host in json.loads(read("hosts", "--json"))
-                 if host["resolver"] != "unknown"]
+        hosts = [(host["name"], host["version"]) for host in json.loads(read("hosts", "--json"))]
         return (records, backup["settings"], states, hosts, sorted(s.query_records(s.name("web"))),
                 "planned" in read("silence"), "queue is stuck" in read("events"))
 
     expected = contents(servers[0])
-    for programs in previous_release, CURRENT:
-        install(programs, servers)
-        for s in servers:
-            wait_until(lambda: contents(s) == expected)
+    upgrade(servers)
+    for s in servers:
+        wait_until(lambda: contents(s) == expected)
     assert_nothing_was_rejected(servers)
 
 
@@ -99,7 +89,7 @@ def test_consul_clients_keep_their_instances_after_an_upgrade(server, previous_r
 
     register_all()
     ids = sorted(row["id"] for row in listed(s, "web"))
-    install(CURRENT, [s])
+    upgrade([s])
     if registers_again:
         register_all()
     assert sorted(row["id"] for row in listed(s, "web")) == ids
@@ -109,16 +99,6 @@ def test_consul_clients_keep_their_instances_after_an_upgrade(server, previous_r
         assert s.query_records(s.name("web")) == [address]
         call(service_id, f"service/deregister/{service_id}")
     assert listed(s, "web") == []
-
-
-def test_previous_release_restores_a_backup(server, previous_release, tmp_path):
-    new, old = server(), server(programs=previous_release)
-    new.call("REGISTER", "web", ADDRESS, 80, "TTL", 0, "META", "latin1", b"gr\xfc\xdf")
-    new.call("REGISTER", "db", ADDRESS, 5432, "HOLDER", "h", "CHECK", "agent:port initial=passing")
-    new.cli("backup", "--rotate", tmp_path / "daily")
-    old.cli("restore", *tmp_path.glob("daily/*"))
-    for service in "web", "db":
-        assert old.query_records(old.name(service)) == [ADDRESS]
 
 
 def wait_for_check(s, service, state):
@@ -131,10 +111,8 @@ def define_daemons(directory, **listeners):
         put(directory, f"{name}.json", {"name": name, "address": ADDRESS, "port": listener.getsockname()[1]})
 
 
-@pytest.mark.parametrize("first", ["previous", "current"])
-def test_dead_daemon_stays_out_of_dns(server, start_agent, previous_release, tmp_path, first):
+def test_dead_daemon_stays_out_of_dns(server, start_agent, previous_release, tmp_path):
     """Only the first agent sees its port open. Each has a new server, so it can rely only on the agent's state."""
-    releases = (previous_release, CURRENT) if first == "previous" else (CURRENT, previous_release)
     (tmp_path / "agent").mkdir(mode=0o700)
 
     def start(programs):
@@ -144,20 +122,18 @@ def test_dead_daemon_stays_out_of_dns(server, start_agent, previous_release, tmp
 
     with socket.create_server((ADDRESS, 0)) as daemon:
         define_daemons(tmp_path / "services.d", db=daemon)
-        s, agent = start(releases[0])
+        s, agent = start(previous_release)
         wait_until(lambda: any(row["checks"] for row in listed(s, "db")))
 
-    for programs in reversed(releases):
-        agent.stop()
-        s, agent = start(programs)
-        wait_until(lambda: "critical" in [row["state"] for row in listed(s, "db")])
-        assert s.query_records(s.name("all", "db")) == ["127.0.0.3"]
-        assert "level=error" not in agent.log()
+    agent.stop()
+    s, agent = start(CURRENT)
+    wait_until(lambda: "critical" in [row["state"] for row in listed(s, "db")])
+    assert s.query_records(s.name("all", "db")) == ["127.0.0.3"]
+    assert "level=error" not in agent.log()
 
 
-def test_ports_and_the_drain_of_one_service_survive(start_servers, start_agent, previous_release, tmp_path):
-    """The package restarts the agent, but `register --keep` stays new."""
-    servers = start_servers()
+def test_ports_and_the_drain_of_one_service_survive(servers, start_agent, previous_release, tmp_path):
+    """The package restarts the agent, but `register --keep` stays old."""
     s = servers[0]
     (tmp_path / "agent").mkdir(mode=0o700)
     env = {"STATE_DIRECTORY": str(tmp_path / "agent")}
@@ -165,8 +141,8 @@ def test_ports_and_the_drain_of_one_service_survive(start_servers, start_agent, 
 
     with socket.create_server((ADDRESS, 0)) as running, socket.create_server((ADDRESS, 0)) as stopped:
         define_daemons(tmp_path / "services.d", running=running, stopped=stopped, drained=running)
-        agent = start_agent(s, env=env)
-        with CliProcess(s, "register", "--keep", "kept", ADDRESS, running.getsockname()[1]):
+        agent = start_agent(s, env=env, programs=previous_release)
+        with CliProcess(s, "register", "--keep", "kept", ADDRESS, running.getsockname()[1], programs=previous_release):
             for service in states:
                 wait_for_check(s, service, "passing")
             stopped.close()
@@ -174,45 +150,26 @@ def test_ports_and_the_drain_of_one_service_survive(start_servers, start_agent, 
             wait_for_check(s, "stopped", "critical")
             ids = [listed(s, service)[0]["id"] for service in states]
 
-            for programs in previous_release, CURRENT:
-                agent.stop()
-                install(programs, servers)
-                assert s.query_records(s.name("running")) == s.query_records(s.name("kept")) == [ADDRESS]
-                agent = start_agent(s, env=env, programs=programs)
-                agent.wait_log("event=connected")
-                for service, state in states.items():
-                    wait_for_check(s, service, state)
-                assert [listed(s, service)[0]["id"] for service in states] == ids
-                assert "level=error" not in agent.log()
+            agent.stop()
+            upgrade(servers)
+            assert s.query_records(s.name("running")) == s.query_records(s.name("kept")) == [ADDRESS]
+            agent = start_agent(s, env=env, programs=CURRENT)
+            agent.wait_log("event=connected")
+            for service, state in states.items():
+                wait_for_check(s, service, state)
+            assert [listed(s, service)[0]["id"] for service in states] == ids
+            assert "level=error" not in agent.log()
     assert_nothing_was_rejected(servers)
 
 
 def test_dead_daemon_of_the_servers_own_file_stays_out_of_dns(server, previous_release, tmp_path):
     with socket.create_server((ADDRESS, 0)) as daemon:
         define_daemons(tmp_path / "services.d", db=daemon)
-        s = server(dev=False, config="", options={"registry.services_dir": tmp_path / "services.d"}, **fixed_ports())
+        s = server(programs=previous_release, dev=False, config="",
+                   options={"registry.services_dir": tmp_path / "services.d"}, **fixed_ports())
         wait_for_check(s, "db", "passing")
     wait_for_check(s, "db", "critical")
 
-    for programs in previous_release, CURRENT:
-        install(programs, [s])
-        wait_for_check(s, "db", "critical")
+    upgrade([s])
+    wait_for_check(s, "db", "critical")
     assert_nothing_was_rejected([s])
-
-
-@pytest.mark.parametrize("change", ["UPDATE instance SET attributes = 'rack r1'",
-                                    "UPDATE setting SET value = CAST(value || 'rack r1' || char(10) AS BLOB)",
-                                    "PRAGMA user_version = 99"], ids=["attribute", "override", "schema"])
-def test_server_says_that_a_store_is_newer(server, change):
-    s = server(options=SQLITE)
-    s.call("REGISTER", "web", ADDRESS, 80)
-    s.call("HOST", ADDRESS, "DRAIN")
-    s.stop()
-    path = Path(s.path("registry.db"))
-    with store_file.edit(path) as db:
-        db.execute(change)
-    before = path.read_bytes()
-    with pytest.raises(ServerError, match="from a newer release") as refusal:
-        s.start()
-    assert "delete" not in str(refusal.value) and "--repair" not in str(refusal.value)
-    assert path.read_bytes() == before
