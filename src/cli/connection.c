@@ -24,8 +24,7 @@ void connections_close(struct cli *cli)
 {
     if (cli->idle == NULL)
         return;
-    LIST_WHILE_FIRST (struct kept_connection, c, cli->idle, link) {
-        list_remove(&c->link);
+    LIST_FOR_EACH_SAFE (struct kept_connection, c, cli->idle, link) {
         client_close(&c->client);
         free(c);
     }

@@ -113,7 +113,7 @@ bool witnesses_next_job(struct witnesses *w, uint64_t now_ms, struct probe_job *
             port_free(w, port);
             continue;
         }
-        if (!bucket_admit(&w->bucket_empty_us, SYN_GAP_MS * 1000, SYN_BURST, now_ms * 1000)) {
+        if (!bucket_admit(&w->bucket_empty_us, SYN_GAP_MS * UINT64_C(1000), SYN_BURST, now_ms * 1000)) {
             w->resume_ms = now_ms + SYN_GAP_MS * SYN_BURST / 2;
             return false;
         }

@@ -61,7 +61,7 @@ static void set_member(struct index_bucket **slot, struct instance *i, bool is_m
 {
     struct index_bucket *b = *slot;
     size_t n = b != NULL ? b->n : 0, at = count_until(b, position_of(i));
-    bool was_member = at > 0 && b->items[at - 1] == i;
+    bool was_member = b != NULL && at > 0 && b->items[at - 1] == i;
     if (was_member == is_member)
         return;
     if (!is_member) {

@@ -13,7 +13,7 @@ static void add_field(struct buf *list, const char *text, size_t size, char end)
     if (*text == '\0')
         text = "-";
     for (int i = 0, len = utf8_fit(text, size - 1); i < len; i++)
-        buf_putc(list, (uint8_t)text[i] < ' ' || text[i] == end ? '?' : text[i]);
+        buf_putc(list, (char)((uint8_t)text[i] < ' ' || text[i] == end ? '?' : text[i]));
     buf_putc(list, end);
 }
 

@@ -91,7 +91,7 @@ static bool share_by_region(struct targets *s, const struct pub_name *name)
     uint8_t shares[SPILLOVER_REGIONS_MAX * SPILLOVER_REGIONS_MAX];
     pub_regions_weigh(s->publisher, name, regions);
     pub_regions_share(s->publisher, name, regions, shares);
-    const uint8_t *slots = &shares[(s->client_region - 1) * s->publisher->regions->n];
+    const uint8_t *slots = &shares[(size_t)(s->client_region - 1) * s->publisher->regions->n];
     bool has_any = false;
     for (uint8_t k = 0; k < s->publisher->regions->n; k++)
         if (slots[k] > 0)

@@ -70,9 +70,10 @@ function describe_failure(error, {words}) {
 // Resolves to the result of the write, or to null if it is cancelled or has failed. The dialog returns, with its texts, if
 // the server rejects one of them, or if the facts that it states have changed while it was open.
 /** @type {(action: Action, entered?: Entered, confirmed?: string, rejection?: string) => Promise<any>} */
-async function act(action, entered = {}, confirmed, rejection) {
+async function act(action, entered = {}, confirmed = undefined, rejection = undefined) {
   const {what, service} = action
   const title = `Cannot ${what}`
+  /** @type {Dialog | null | undefined} */
   let dialog
   try {
     if (model.connection !== "live") throw new Error() // a frozen server would carry it out at some later time

@@ -1,7 +1,6 @@
 // @ts-check
-// The types of the page. They are global, because this file is no module, and the server does not serve it:
-//
-//     tsc --allowJs --noEmit --strict --target es2022 --lib es2022,dom,dom.iterable types.js main.js
+// The types of the page. They are global, because this file is no module, and the server does not serve it.
+// tests/tree/analyse checks them.
 //
 // /v1/openapi.json describes the objects of the API. Only the members that the typed files use are listed here.
 

@@ -9,8 +9,8 @@
 #include "control/notify/announcement.h"
 
 #define SELF_CHECK_MS        100 /* minimum interval between self-checks */
-#define CERTIFICATE_CHECK_MS (3600 * 1000)
-#define RENEWAL_CHECK_MS     (60 * 1000) /* the same while one expires; etcd's is renewed without a reload */
+#define CERTIFICATE_CHECK_MS (3600 * UINT64_C(1000))
+#define RENEWAL_CHECK_MS     (60 * UINT64_C(1000)) /* while one expires; etcd's is renewed without a reload */
 
 void alerting_report(struct alerting *n, const struct condition *c)
 {
