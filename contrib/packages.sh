@@ -14,8 +14,9 @@ packages_core="libcmocka-dev python3 python3-pytest python3-pytest-xdist python3
 # The other tests. Node.js from other repositories includes npm and conflicts with Debian's npm package.
 packages_test="python3-etcd3 python3-gunicorn python3-protobuf valgrind systemd dbus chromium chromium-driver openssh-client postgresql-client
     default-jdk-headless mold musl-tools git jq $(command -v npm >/dev/null || echo nodejs npm)"
-# tests/tree/lint, on Debian 12 only
-packages_lint="clang clang-format-14 flake8 mypy shellcheck"
+# tests/tree/lint and tests/tree/analyse, on Debian 12 only
+packages_lint="clang clang-format-14 clang-tidy flake8 mypy node-typescript shellcheck"
+packages_npm="eslint@9.39.5 globals@15.15.0"
 # The examples in Go, and the test program that uses the etcd Go client, which takes about 70 seconds to compile.
 packages_go="golang-go golang-etcd-server-dev golang-github-gomodule-redigo-dev golang-google-grpc-dev"
 # The fuzzers and distcheck, in make check-release

@@ -1,5 +1,5 @@
 # Checks that apply to the whole source tree.
-lint_tests = tests/tree/lint_can_fail
+lint_tests = tests/tree/analyse_can_fail tests/tree/lint_can_fail
 tree_tests = \
 	tests/tree/documents \
 	tests/tree/generated_man \
@@ -28,11 +28,14 @@ check-local: check-TESTS
 
 # Style is not part of `make check`, because the findings depend on the versions of the tools. contrib/test checks it.
 EXTRA_DIST += .clang-format .flake8 .shellcheckrc tests/tree/guides tests/tree/lint tests/tree/promises
-.PHONY: format lint
+EXTRA_DIST += .clang-tidy tests/tree/analyse tests/tree/checks.sh tests/tree/eslint.config.cjs tests/tree/exempt
+.PHONY: analyse format lint
 format:
 	$(srcdir)/tests/tree/lint --format
-lint:
+lint: analyse
 	$(srcdir)/tests/tree/lint
+analyse: $(BUILT_SOURCES) config.h
+	$(srcdir)/tests/tree/analyse $(DEFS) $(DEFAULT_INCLUDES) $(AM_CPPFLAGS) $(CPPFLAGS) $(AM_CFLAGS)
 
 # Python modules and the files of the system tests are distributed by pattern, so a new one cannot be left out.
 # Naming their directories in EXTRA_DIST would also distribute logs and objects.

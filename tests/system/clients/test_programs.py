@@ -34,9 +34,8 @@ def examples(tmp_path_factory):
     env = {**os.environ, "GO111MODULE": "off", "GOPATH": GO, "GOGC": "800",
            "GOCACHE": os.environ.get("GOCACHE", str(tmp_path_factory.mktemp("cache")))}
     for name in "user_service", "caller":
-        for command in ["vet"], ["build", "-ldflags=-w", "-o", directory / name]:
-            subprocess.run(["go", *command, f"{name}.go", "rollcall.go"], cwd=source_path("contrib/clients/go"),
-                           env=env, check=True)
+        subprocess.run(["go", "build", "-ldflags=-w", "-o", directory / name, f"{name}.go", "rollcall.go"],
+                       cwd=source_path("contrib/clients/go"), env=env, check=True)
     for path in Path(source_path("contrib/clients/python")).glob("*.py"):
         shutil.copy(path, directory)
     return directory
