@@ -74,6 +74,9 @@ if WITH_ETCD
 etcd_libs = libcluster.a
 etcd_io_libs = libcluster_io.a libetcd_io.a libetcd_proto.a
 endif
+if WITH_DNSTAP
+dnstap_libs = libdnstap_proto.a
+endif
 if WITH_HTTP
 http_io_libs = libhttp_io.a
 endif
@@ -82,7 +85,7 @@ PURE_LIBS = libhttp.a libsync.a $(etcd_libs) libservicefile.a libresp.a libexpla
 	libregistry.a libspec.a libdns.a libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS) $(OPENSSL_LIBS)
 IO_LIBS = $(http_io_libs) libsync_io.a $(etcd_io_libs) libservicefile_io.a libservicefile_watch.a libport_check.a \
 	libresp_io.a libnotify_io.a libworkers.a libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libhostnames_io.a libpublish_io.a \
-	libquerylog_io.a libstore_io.a \
+	libquerylog_io.a $(dnstap_libs) libstore_io.a \
 	libnet.a libnet_tls.a libsys.a libconfig_io.a libdns_io.a libbase_io.a $(PURE_LIBS) $(CURL_LIBS) $(CARES_LIBS) \
 	$(SQLITE_LIBS) $(NGHTTP2_LIBS) $(OPENSSL_LIBS) $(PROTOBUF_C_LIBS) $(MICROHTTPD_LIBS) $(GNUTLS_LIBS) $(EV_LIBS) \
 	$(SECCOMP_LIBS) $(FSTRM_LIBS)

@@ -6,7 +6,6 @@
 
 #include "nameserver/querylog/io/dnstap.h"
 
-#include <endian.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <fstrm.h>
@@ -27,6 +26,7 @@
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "platform/sys/thread.h"
+#include "proto/dnstap.pb-c.h"
 
 #define CONTENT_TYPE "protobuf:dnstap.Dnstap"
 #define BATCH        128 /* messages per write */
@@ -88,59 +88,27 @@ int dnstap_check(const char *target, struct err *e)
     return 0;
 }
 
-/* ── Protocol Buffers encoding of dnstap.proto ── */
-
-enum { TYPE_VARINT = 0, TYPE_BYTES = 2, TYPE_FIXED32 = 5 };
-
-/* Writes a Protocol Buffers base-128 integer. Returns the position after it. */
-static uint8_t *put_varint(uint8_t *at, uint64_t n)
-{
-    for (; n >= 0x80; n >>= 7)
-        *at++ = (uint8_t)(n | 0x80);
-    *at = (uint8_t)n;
-    return at + 1;
-}
-
-/* Writes a field number below 16, followed by its value or length. Returns the position after them. */
-static uint8_t *put_field(uint8_t *at, unsigned number, unsigned type, uint64_t n)
-{
-    *at++ = (uint8_t)(number << 3 | type);
-    if (type != TYPE_FIXED32)
-        return put_varint(at, n);
-    uint32_t little_endian = htole32((uint32_t)n);
-    return mempcpy(at, &little_endian, sizeof(little_endian));
-}
-
-/* Writes the fields of a dnstap Message up to the length of its last one, response_message. Returns the end. */
-static uint8_t *put_message_head(uint8_t *at, const struct query_entry *e)
-{
-    enum { CLIENT_RESPONSE = 6, INET = 1, INET6 = 2, UDP = 1, TCP = 2 };
-    at = put_field(at, 1, TYPE_VARINT, CLIENT_RESPONSE);                    /* type */
-    at = put_field(at, 2, TYPE_VARINT, e->address_len == 4 ? INET : INET6); /* socket_family */
-    at = put_field(at, 3, TYPE_VARINT, e->is_tcp ? TCP : UDP);              /* socket_protocol */
-    at = put_field(at, 4, TYPE_BYTES, e->address_len);                      /* query_address */
-    at = mempcpy(at, e->address, e->address_len);
-    at = put_field(at, 6, TYPE_VARINT, e->port);                       /* query_port */
-    at = put_field(at, 12, TYPE_VARINT, e->wall_us / 1000000);         /* response_time_sec */
-    at = put_field(at, 13, TYPE_FIXED32, e->wall_us % 1000000 * 1000); /* response_time_nsec */
-    return put_field(at, 14, TYPE_BYTES, e->len);                      /* response_message */
-}
+/* ── messages ── */
 
 /* Appends the entry's Dnstap message to d->frames, and its length to d->batch. */
 static void encode(void *arg, const struct query_entry *e)
 {
+    enum { INET = 1, INET6 = 2, UDP = 1, TCP = 2 };
     struct dnstap *d = arg;
-    uint8_t *frame = buf_reserve(&d->frames, OVERHEAD_MAX + e->len);
-    uint8_t head[64];
-    size_t head_len = (size_t)(put_message_head(head, e) - head);
-    size_t identity_len = strlen(d->identity);
-    uint8_t *at = put_field(frame, 1, TYPE_BYTES, identity_len); /* identity */
-    at = mempcpy(at, d->identity, identity_len);
-    at = put_field(at, 14, TYPE_BYTES, head_len + e->len); /* message */
-    at = mempcpy(at, head, head_len);
-    at = mempcpy(at, e->message, e->len);
-    at = put_field(at, 15, TYPE_VARINT, 1); /* type = MESSAGE */
-    size_t len = (size_t)(at - frame);
+    Pb__DnstapMessage message = PB__DNSTAP_MESSAGE__INIT;
+    message.socket_family = e->address_len == 4 ? INET : INET6;
+    message.socket_protocol = e->is_tcp ? TCP : UDP;
+    message.query_address = (ProtobufCBinaryData){e->address_len, (uint8_t *)(uintptr_t)e->address};
+    message.query_port = e->port;
+    message.response_time_sec = e->wall_us / 1000000;
+    message.response_time_nsec = (uint32_t)(e->wall_us % 1000000 * 1000);
+    message.response_message = (ProtobufCBinaryData){e->len, (uint8_t *)(uintptr_t)e->message};
+
+    Pb__Dnstap frame = PB__DNSTAP__INIT;
+    frame.identity = d->identity;
+    frame.message = &message;
+    /* A bound saves the second pass that the exact size would take. */
+    size_t len = pb__dnstap__pack(&frame, buf_reserve(&d->frames, OVERHEAD_MAX + e->len));
     d->frames.len += len;
     d->batch[d->n_batch++].iov_len = len;
 }
