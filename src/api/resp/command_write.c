@@ -4,13 +4,13 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/duration.h"
-#include "base/text/cstr.h"
-#include "base/text/number.h"
-#include "base/minmax.h"
-#include "base/text/nearest.h"
 #include "api/resp/command_private.h"
 #include "api/resp/listing.h"
+#include "base/duration.h"
+#include "base/minmax.h"
+#include "base/text/cstr.h"
+#include "base/text/nearest.h"
+#include "base/text/number.h"
 #include "control/alerts/host_reports.h"
 #include "control/core/registration.h"
 #include "model/registry/backlog.h"
@@ -108,18 +108,17 @@ static bool parse_lease(struct command_call *call, struct register_args *args)
                            args->in.ttl);
         return false;
     }
-    if (ms == 0 && !o->allow_permanent) {
+    if (registry_allows_lease(o, ms)) {
+        args->in.lease_ms = (uint32_t)ms;
+        return true;
+    }
+
+    if (ms == 0)
         (void)command_fail(call, ERR_BADARG, "TTL 0 (permanent) needs allow_permanent in the server's configuration");
-        return false;
-    }
-    if (ms != 0 && (ms < o->lease_min_ms || ms > o->lease_max_ms)) {
-        (void)command_fail(call, ERR_BADARG, "TTL \"%.*s\" must be %s to %s", QUOTED_MAX,
-                           args->in.ttl == NULL ? "" : args->in.ttl, duration_format(o->lease_min_ms, low),
-                           duration_format(o->lease_max_ms, high));
-        return false;
-    }
-    args->in.lease_ms = (uint32_t)ms;
-    return true;
+    else
+        (void)command_fail(call, ERR_BADARG, "TTL \"%.*s\" must be %s to %s", QUOTED_MAX, cstr_or_empty(args->in.ttl),
+                           duration_format(o->lease_min_ms, low), duration_format(o->lease_max_ms, high));
+    return false;
 }
 
 /* Returns true if the metadata puts the instance on an external node. Only catalog/register checks whose node it is. */

@@ -59,6 +59,12 @@ struct registry_options {
     uint32_t flap_window_ms, flap_suppress_ms;
 };
 
+/* Returns whether a client may register with a lease of this duration. 0 requests a permanent instance. */
+static inline bool registry_allows_lease(const struct registry_options *o, uint64_t lease_ms)
+{
+    return lease_ms == 0 ? o->allow_permanent : lease_ms >= o->lease_min_ms && lease_ms <= o->lease_max_ms;
+}
+
 struct registry;
 
 /* ── events ── */

@@ -152,7 +152,7 @@ static int registry_finish(const struct ini_section *s, struct config *c, struct
     duration_format(o->lease_max_ms, high);
     if (o->lease_min_ms > o->lease_max_ms)
         return ini_error(s, "lease_min", e, "%s exceeds lease_max, which is %s", low, high);
-    if (o->lease_default_ms < o->lease_min_ms || o->lease_default_ms > o->lease_max_ms)
+    if (!registry_allows_lease(o, o->lease_default_ms))
         return ini_error(s, "lease_default", e, "must be between lease_min and lease_max (%s to %s)", low, high);
     if (c->registry.tls_cert != NULL && c->registry.tls_key == NULL)
         return ini_error(s, "tls_key", e, "required when tls_cert is set");
