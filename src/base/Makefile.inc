@@ -43,6 +43,8 @@ libbase_a_SOURCES = \
 	src/base/text/nearest.h \
 	src/base/text/number.c \
 	src/base/text/number.h \
+	src/base/text/percent.c \
+	src/base/text/percent.h \
 	src/base/text/quote.c \
 	src/base/text/quote.h \
 	src/base/text/saved.c \

@@ -5,33 +5,20 @@
  * parameters. */
 #include "api/http/target.h"
 
+#include <stdint.h>
 #include <string.h>
 
-#include "base/text/ascii.h"
+#include "base/text/percent.h"
 
-/* Percent-decodes a string in place. In a query string, '+' means a space. Returns 0, or ERR_BADARG for an invalid
- * escape or %00. */
-static int decode(char *text, bool is_query)
+/* Percent-decodes a string in place. Returns 0, or ERR_BADARG for an invalid escape or %00. */
+static int decode(char *text)
 {
-    char *to = text;
-    for (const char *at = text; *at != '\0'; at++) {
-        if (is_query && *at == '+') {
-            *to++ = ' ';
-        } else if (*at != '%') {
-            *to++ = *at;
-        } else {
-            int byte = ascii_hex_byte(at + 1);
-            if (byte <= 0)
-                return ERR_BADARG;
-            *to++ = (char)byte;
-            at += 2;
-        }
-    }
-    *to = '\0';
-    return 0;
+    bool is_malformed = false;
+    size_t len = percent_decode(text, text, SIZE_MAX, &is_malformed);
+    return is_malformed || len != strlen(text) ? ERR_BADARG : 0;
 }
 
-/* Adds "name" or "name=value", which is decoded in place. */
+/* Adds "name" or "name=value", which is decoded in place. A '+' means a space. */
 static int add_param(struct http_target *t, char *text)
 {
     char *equals = strchr(text, '=');
@@ -39,14 +26,16 @@ static int add_param(struct http_target *t, char *text)
         return ERR_LIMIT;
     struct http_param *param = &t->params[t->n_params++];
     *param = (struct http_param){.name = text, .value = ""};
+    for (char *plus = strchr(text, '+'); plus != NULL; plus = strchr(plus, '+'))
+        *plus = ' ';
     if (equals == NULL)
-        return decode(text, true);
+        return decode(text);
     *equals = '\0';
     param->value = equals + 1;
-    int rc = decode(text, true);
+    int rc = decode(text);
     if (rc != 0)
         return rc;
-    return decode(equals + 1, true);
+    return decode(equals + 1);
 }
 
 int http_target_parse(char *text, struct http_target *out)
@@ -117,7 +106,7 @@ int http_target_args(struct http_target *t, const char *pattern, const char *arg
         bool is_last = i + 1 == HTTP_ARGS_MAX || found[i + 1] == NULL;
         if (!is_last || strchr(strrchr(pattern, ':'), '/') != NULL) /* more path segments follow */
             found[i][strcspn(found[i], "/")] = '\0';
-        if (decode(found[i], false) != 0)
+        if (decode(found[i]) != 0)
             return ERR_BADARG;
         args[i] = found[i];
     }

@@ -21,9 +21,9 @@
 #include "base/array.h"
 #include "base/minmax.h"
 #include "base/must.h"
-#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
+#include "base/text/percent.h"
 #include "base/xalloc.h"
 
 #define PREFIX         5          /* message prefix: compression flag and 32-bit length */
@@ -241,25 +241,13 @@ static struct grpc_call *call_of(nghttp2_session *h2, int32_t stream)
     return nghttp2_session_get_stream_user_data(h2, stream);
 }
 
-/* Percent-decodes a grpc-message header and replaces control characters with spaces. */
-static void decode_message(char out[ERR_TEXT_MAX], const uint8_t *text, size_t len)
+/* Percent-decodes a grpc-message header, which nghttp2 ends with a NUL, and replaces control characters with spaces. */
+static void decode_message(char out[ERR_TEXT_MAX], const uint8_t *text)
 {
-    size_t n = 0;
-    for (size_t i = 0; i < len && n + 1 < ERR_TEXT_MAX; i++) {
-        int c = text[i];
-        if (c == '%' && i + 2 < len) {
-            int decoded = ascii_hex_byte((const char *)&text[i + 1]);
-            if (decoded >= 0) {
-                c = decoded;
-                i += 2;
-            }
-        }
-        bool is_control = c < 0x20 || c == 0x7f;
-        if (is_control)
-            c = ' ';
-        out[n++] = (char)c;
-    }
-    out[n] = '\0';
+    size_t len = percent_decode((const char *)text, out, ERR_TEXT_MAX, NULL);
+    for (size_t i = 0; i < len; i++)
+        if ((uint8_t)out[i] < 0x20 || out[i] == 0x7f)
+            out[i] = ' ';
 }
 
 /* Parses a status of up to three digits. Returns GRPC_INTERNAL for anything else. */
@@ -282,7 +270,7 @@ static int on_header(nghttp2_session *h2, const nghttp2_frame *frame, const uint
     else if (name_len == 11 && memcmp(name, "grpc-status", 11) == 0)
         c->status = parse_code(value, len);
     else if (name_len == 12 && memcmp(name, "grpc-message", 12) == 0)
-        decode_message(c->reason, value, len);
+        decode_message(c->reason, value);
     return 0;
 }
 
