@@ -8,6 +8,7 @@
 #include "base/text/cstr.h"
 #include "client/server_info.h"
 #include "control/health/io/port_check.h"
+#include "platform/net/dial_blocking.h"
 #include "platform/net/socket_address.h"
 
 #define PROBE_TIMEOUT_MS 500
@@ -21,13 +22,7 @@ bool own_address_is_local(const char *address)
 /* Returns false if the program is known not to accept connections at `address`. */
 static bool may_listen_on(const struct own_address *a, const char *address)
 {
-    if (a->port == NULL)
-        return true;
-    int fd = client_connect(address, a->port, PROBE_TIMEOUT_MS, NULL);
-    if (fd < 0)
-        return false;
-    close(fd);
-    return true;
+    return a->port == NULL || dial_is_open(address, a->port, PROBE_TIMEOUT_MS);
 }
 
 /* Sets a->outer, and returns whether the program is to be registered there. */

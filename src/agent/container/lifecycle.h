@@ -13,7 +13,7 @@ enum port_state {
     PORT_UNKNOWN,
     PORT_CLOSED,
     PORT_OPEN,
-    PORT_UNREACHABLE, /* Nothing answers, so the agent may have no route to the container. */
+    PORT_UNREACHABLE, /* Nothing answers, or a firewall does, so the agent may have no way to the container. */
 };
 
 /* The main port at each address of a dual-stack container. */

@@ -11,7 +11,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/hash.h"
 #include "base/log.h"
@@ -22,6 +21,7 @@
 #include "client/spec_request.h"
 #include "model/registry/check.h"
 #include "model/spec/skipped.h"
+#include "platform/net/dial_blocking.h"
 #include "platform/sys/sd_notify.h"
 
 #define RETAIN_MS        300000 /* how long a container of an earlier agent is renewed without its engine */
@@ -99,14 +99,11 @@ static bool confirm_retention(struct leases *l, struct agent_lease *a)
     uint64_t start_ms = clock_mono_ms();
     if (start_ms >= a->retain_until_ms || l->probing_ms >= PROBE_BUDGET_MS)
         return false;
-    int fd = client_connect(a->address, a->port, PROBE_TIMEOUT_MS, NULL);
+    bool is_open = dial_is_open(a->address, a->port, PROBE_TIMEOUT_MS);
     l->probing_ms += clock_mono_ms() - start_ms;
-    if (fd < 0) {
+    if (!is_open)
         a->retain_until_ms = 0;
-        return false;
-    }
-    close(fd);
-    return true;
+    return is_open;
 }
 
 static void assume_results(struct agent_lease *a)

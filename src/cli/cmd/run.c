@@ -27,6 +27,7 @@
 #include "cli/cmd/table.h"
 #include "cli/register/keepalive.h"
 #include "client/signals.h"
+#include "platform/net/dial_blocking.h"
 
 #define DRAIN_WAIT_DEFAULT_MS 30000
 #define WAIT_MAX_MS           (24 * 3600 * 1000)
@@ -135,10 +136,7 @@ static bool is_port_open_at(const struct run *r, const char *address)
 {
     char host[HOST_NAME_LEN_MAX + 1];
     CSTR_COPY_UNTIL(host, address, ",");
-    int fd = client_connect(host, r->registration.port, PROBE_TIMEOUT_MS, NULL);
-    if (fd >= 0)
-        close(fd);
-    return fd >= 0;
+    return dial_is_open(host, r->registration.port, PROBE_TIMEOUT_MS);
 }
 
 /* With a local server, the program may listen only on loopback, or only on the address of its own name. */

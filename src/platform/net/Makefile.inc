@@ -1,6 +1,8 @@
 # The client also uses these.
 noinst_LIBRARIES += libnet_tls.a
 libnet_tls_a_SOURCES = \
+	src/platform/net/dial_blocking.c \
+	src/platform/net/dial_blocking.h \
 	src/platform/net/dial_error.c \
 	src/platform/net/dial_error.h \
 	src/platform/net/hostnet/hostnet.c \

@@ -209,10 +209,8 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
  * Otherwise tries the next address. */
 static void on_connected(struct dial *d)
 {
-    int fd = d->io.fd, code = 0;
-    socklen_t len = sizeof(code);
-    if (getsockopt(fd, SOL_SOCKET, SO_ERROR, &code, &len) != 0)
-        code = errno;
+    int fd = d->io.fd;
+    int code = dial_result(fd);
     if (code == 0) {
         ev_io_stop(d->loop, &d->io);
         d->io.fd = -1; /* Ownership of the socket passes to the callback. */
@@ -220,8 +218,6 @@ static void on_connected(struct dial *d)
         finish(d, fd);
         return;
     }
-    if (code == ECONNREFUSED && connection_is_unanswered(fd))
-        code = DIAL_REJECTED;
     set_error(d, code, dial_strerror(code));
     stop(d);
     try_next(d);
@@ -294,6 +290,7 @@ int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t t
         (struct dial){.loop = loop, .done = done, .arg = arg, .lookup = l, .deadline = ev_now(loop) + timeout_ms / 1e3};
     ev_io_init(&d->io, on_io, -1, 0);
     ev_timer_init(&d->timer, on_timer, 0., 0.);
+    ev_set_priority(&d->timer, -1); /* After a stall, a result that has arrived precedes the timeout. */
     d->io.data = d->timer.data = d;
 
     int rc = start_resolving(d, l, timeout_ms / 1e3);

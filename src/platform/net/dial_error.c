@@ -5,6 +5,17 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "platform/net/sockopt.h"
+
+int dial_result(int fd)
+{
+    int error = 0;
+    socklen_t len = sizeof(error);
+    if (getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0)
+        return errno;
+    return error == ECONNREFUSED && connection_is_unanswered(fd) ? DIAL_REJECTED : error;
+}
+
 bool dial_is_local_error(int os_errno)
 {
     return os_errno == EMFILE || os_errno == ENFILE || os_errno == ENOMEM || os_errno == ENOBUFS ||

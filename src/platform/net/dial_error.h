@@ -9,6 +9,9 @@
 /* Takes the place of errno when an ICMP error, rather than a TCP reset, has caused ECONNREFUSED. */
 #define DIAL_REJECTED (-1)
 
+/* Returns the outcome of a non-blocking connect whose socket is ready: 0, ECONNREFUSED for a reset, DIAL_REJECTED, or
+ * another errno value. Only the first call sees an error. */
+int dial_result(int fd);
 /* Returns whether an errno value means that this host has run out of descriptors, ports or memory. */
 bool dial_is_local_error(int os_errno);
 /* Returns true for an IPv6 address that this host has no source address for, such as ::1 where IPv6 is disabled. A

@@ -13,11 +13,13 @@ import pytest
 
 import hosts
 from agent_process import Agent
+from cluster_failures import add_rule
 from fake_engine import FLAVORS, FakeEngine
 from fake_engine_host import HOST, WEB, FakeEngineHost
 from listing import alerts, listed, pairs
 from ports import free_port, free_ports
 from scripted_target import ScriptedTarget
+from tools import Tool
 from waiting import lasts, sometimes, wait_until
 
 every_flavor = pytest.mark.parametrize("flavor", FLAVORS)
@@ -295,6 +297,26 @@ def test_the_lowest_open_port_is_served(host, health):
         lower.listen()
         wait_until(lambda: host.served() == [(address, late)])
     assert alerts(host.server, "web") == []
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("verdict", ["reject", "reject with tcp reset"])
+def test_only_a_reset_means_that_a_port_is_closed(start_network, request, verdict):
+    here, = start_network(1)
+    host = request.getfixturevalue("host")  # It must start in the new network.
+    early, late, dying = (host.engine.run(name, WEB) for name in ("early", "late", "dying"))
+    add_rule(here, f"ip daddr {early.address} tcp dport {early.port} {verdict}", "input")
+    host.start_agent()
+    guarded = [early] if verdict == "reject" else []
+    host.wait_state(early, "passing" if guarded else "starting")
+    host.wait_served(*guarded, late, dying)
+
+    add_rule(here, f"ip daddr {late.address} tcp dport {late.port} counter {verdict}", "input")
+    if guarded:  # Two refusals would withdraw it.
+        guarded.append(late)
+        wait_until(lambda: re.search(r"packets ([3-9]|\d\d)", Tool("nft").accepts("list ruleset")), 30)
+    dying.close_port()
+    host.wait_served(*guarded)
 
 
 def test_container_without_an_address_is_probed_through_the_proxy(host):

@@ -11,6 +11,7 @@ import pytest
 import redis
 
 import hosts
+from cluster_failures import add_rule
 from tools import Tool
 from virtual_site import DB, WEB, WEB6, ask, open_site
 from waiting import TIMEOUT_S, wait_until
@@ -119,6 +120,21 @@ def test_a_connection_to_a_host_that_is_busy_or_pauses_is_never_cut(site):
     site.call("REGISTER", "job1", "10.9.9.9", 80)
     site.rules.wait_for("198.18.1.1", "10.9.9.9:80")  # The loader has then finished that round.
     assert all(worker.sends() for worker in (streaming, computing, guarded, paused))
+
+
+def test_a_connection_is_not_cut_if_a_firewall_rejects_new_ones(site):
+    site.configure("".join(f"[service job{n}]\nvirtual = 198.18.1.{n}:80\n" for n in (1, 2)))
+    site.rules.start()
+    guarded, dead = workers = [Worker(site, n) for n in (1, 2)]
+    add_rule(guarded.host, f"tcp dport 80 tcp sport != {guarded.job.getpeername()[1]} reject", "input")
+    site.hosts.cut(dead.host.number)
+    for worker in workers:
+        site.call("HOST", worker.host.address, "DRAIN")
+    with pytest.raises(ConnectionAbortedError):
+        dead.client.recv(1)
+    site.call("REGISTER", "job1", "10.9.9.9", 80)
+    site.rules.wait_for("198.18.1.1", "10.9.9.9:80")  # The loader has then finished that round.
+    assert guarded.sends()
 
 
 # ── failovers ──

@@ -14,6 +14,7 @@ import pytest
 
 import hosts
 from cli_process import CliProcess
+from cluster_failures import add_rule
 from virtual_site import DB, SETTINGS, WEB, WEB6, ask, open_site
 from waiting import TIMEOUT_S, stays, wait_until
 
@@ -508,6 +509,13 @@ def test_doctor_says_when_a_host_lacks_the_rules_or_a_route(site):
     site.client.run("ip", "route", "delete", "default")
     (status, message), = findings(site, "virtual.web")
     assert status == "error" and "has no route" in message
+
+
+def test_doctor_does_not_take_a_firewall_for_the_rules(site):
+    site.backend(site.a, 8001)
+    add_rule(site.client, f"ip daddr {WEB} reject")
+    (status, message), = findings(site, "virtual.web")
+    assert status == "error" and "has no rules" in message
 
 
 def test_doctor_says_why_an_address_has_no_targets(site):

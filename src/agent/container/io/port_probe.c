@@ -5,14 +5,12 @@
 #include "agent/container/io/port_probe.h"
 
 #include <errno.h>
-#include <netdb.h>
-#include <stdio.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/io/timer.h"
 #include "base/list.h"
-#include "platform/net/sockopt.h"
+#include "platform/net/dial.h"
 
 #define CONNECT_TIMEOUT_MS 2000 /* allows for one lost SYN */
 #define PROXY_WAIT_MS      500
@@ -22,10 +20,12 @@ void port_probe_cancel(struct port_probe *p)
     if (!p->is_active)
         return;
     p->is_active = false;
-    ev_io_stop(p->loop, &p->io);
+    dial_cancel(p->dial);
     ev_timer_stop(p->loop, &p->timer);
-    if (p->fd >= 0)
-        close(p->fd);
+    if (ev_is_active(&p->io)) {
+        ev_io_stop(p->loop, &p->io);
+        close(p->io.fd);
+    }
 }
 
 static void finish(struct port_probe *p, enum port_state result)
@@ -34,86 +34,54 @@ static void finish(struct port_probe *p, enum port_state result)
     p->done(p, result);
 }
 
-static void finish_after(struct port_probe *p, uint64_t delay_ms, enum port_state result)
-{
-    p->timeout_result = result;
-    timer_restart_from_now(p->loop, &p->timer, delay_ms);
-}
-
-static void watch(struct port_probe *p, int events)
-{
-    ev_io_stop(p->loop, &p->io);
-    ev_io_set(&p->io, p->fd, events);
-    ev_io_start(p->loop, &p->io);
-}
-
+/* Only a reset means that the port is closed. A firewall's ICMP error says no more about it than silence does. */
 static enum port_state state_after(int error)
 {
     if (error == ECONNREFUSED || error == ECONNRESET)
         return PORT_CLOSED;
-    return PORT_UNREACHABLE;
+    bool may_lack_ipv6 = error == EADDRNOTAVAIL; /* Unlike a shortage, that would never end. */
+    return dial_is_local_error(error) && !may_lack_ipv6 ? PORT_UNKNOWN : PORT_UNREACHABLE;
 }
 
+/* Either the connection through the proxy has lasted, or the dial has not started. */
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int revents)
 {
     struct port_probe *p = CONTAINER_OF(timer, struct port_probe, timer);
-    finish(p, p->timeout_result);
+    finish(p, ev_is_active(&p->io) ? PORT_OPEN : PORT_UNKNOWN);
 }
 
-static void on_io(struct ev_loop *loop, ev_io *io, int revents)
+static void on_readable(struct ev_loop *loop, ev_io *io, int revents)
 {
-    struct port_probe *p = CONTAINER_OF(io, struct port_probe, io);
-    if (p->is_connected) {
-        char byte;
-        finish(p, recv(p->fd, &byte, 1, 0) > 0 ? PORT_OPEN : PORT_CLOSED);
-        return;
-    }
+    char byte;
+    finish(CONTAINER_OF(io, struct port_probe, io), recv(io->fd, &byte, 1, 0) > 0 ? PORT_OPEN : PORT_CLOSED);
+}
 
-    int error = 0;
-    socklen_t len = sizeof(error);
-    if (getsockopt(p->fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0)
-        error = errno;
-    if (error != 0) {
-        finish(p, state_after(error));
+static void on_dialled(void *arg, int fd, int os_errno, const char *reason)
+{
+    struct port_probe *p = arg;
+    p->dial = NULL;
+    if (fd < 0) {
+        finish(p, state_after(os_errno));
     } else if (!p->is_proxied) {
+        close(fd);
         finish(p, PORT_OPEN);
     } else {
-        p->is_connected = true;
-        watch(p, EV_READ);
-        finish_after(p, PROXY_WAIT_MS, PORT_OPEN);
-    }
-}
-
-static void connect_to(struct port_probe *p, const struct addrinfo *to)
-{
-    p->fd = socket(to->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (p->fd >= 0 && !p->is_proxied)
-        hide_connection(p->fd);
-    if (p->fd < 0) {
-        finish_after(p, 0, errno == EAFNOSUPPORT ? PORT_UNREACHABLE : PORT_UNKNOWN);
-    } else if (connect(p->fd, to->ai_addr, to->ai_addrlen) != 0 && errno != EINPROGRESS) {
-        finish_after(p, 0, state_after(errno));
-    } else {
-        watch(p, EV_WRITE);
-        finish_after(p, CONNECT_TIMEOUT_MS, PORT_UNREACHABLE);
+        ev_io_set(&p->io, fd, EV_READ);
+        ev_io_start(p->loop, &p->io);
+        timer_restart_from_now(p->loop, &p->timer, PROXY_WAIT_MS);
     }
 }
 
 void port_probe_start(struct port_probe *p, const char *address, uint16_t port, bool is_proxied)
 {
-    *p = (struct port_probe){.loop = p->loop, .done = p->done, .is_active = true, .is_proxied = is_proxied, .fd = -1};
-    ev_init(&p->io, on_io);
+    *p = (struct port_probe){.loop = p->loop, .done = p->done, .is_active = true, .is_proxied = is_proxied};
+    ev_init(&p->io, on_readable);
     ev_set_priority(&p->io, 1); /* After a stall, a result that has arrived precedes the timeout. */
     ev_init(&p->timer, on_timer);
 
-    char service[sizeof("65535")];
-    snprintf(service, sizeof(service), "%u", port);
-    const struct addrinfo hints = {.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV, .ai_socktype = SOCK_STREAM};
-    struct addrinfo *to;
-    if (getaddrinfo(address, service, &hints, &to) != 0) {
-        finish_after(p, 0, PORT_UNKNOWN);
-        return;
-    }
-    connect_to(p, to);
-    freeaddrinfo(to);
+    ev_now_update(p->loop); /* The timeout counts from libev's cached time. */
+    if (dial_start(p->loop, address, port, CONNECT_TIMEOUT_MS, on_dialled, p, &p->dial) != 0)
+        timer_restart_from_now(p->loop, &p->timer, 0);
+    else if (!is_proxied)
+        dial_hide(p->dial);
 }

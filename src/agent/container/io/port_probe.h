@@ -14,14 +14,13 @@ struct port_probe {
 
     bool is_active;
     /* private */
-    bool is_proxied, is_connected;
-    enum port_state timeout_result;
-    int fd;
-    ev_io io;
+    bool is_proxied;
+    struct dial *dial; /* NULL once it has ended */
+    ev_io io;          /* the connection to a proxy */
     ev_timer timer;
 };
 
-/* Starts a probe of an IP address. With any other text, or without a file descriptor, the result is PORT_UNKNOWN. */
+/* Starts a probe of an IP address. Without a file descriptor, the result is PORT_UNKNOWN. */
 void port_probe_start(struct port_probe *p, const char *address, uint16_t port, bool is_proxied);
 /* Ends the probe, if it is active, without calling `done`. */
 void port_probe_cancel(struct port_probe *p);

@@ -7,7 +7,6 @@
 
 #include <errno.h>
 #include <limits.h>
-#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -16,9 +15,8 @@
 #include "base/io/file.h"
 #include "base/log.h"
 #include "base/text/cstr.h"
-#include "platform/net/dial_error.h"
+#include "platform/net/dial_blocking.h"
 #include "platform/net/socket_address.h"
-#include "platform/net/sockopt.h"
 
 #define CONNECT_TIMEOUT_MS 10  /* The kernel usually refuses before connect returns. */
 #define CONFIRM_MS         100 /* until a result that contradicts the status is tested again */
@@ -170,33 +168,16 @@ bool port_scan_moves_spec(struct port_scan *s, const char *host_address, const s
     return port_scan_needs_loopback(s, host_address, d->port, !spec_may_accept_tcp(d), is_there);
 }
 
-/* Tries a TCP connection. As in the server's probes, only a reset is a refusal, and an ICMP error is a timeout. */
-static enum failure_kind try_endpoint(const struct ip_endpoint *at, int timeout_ms)
-{
-    const union socket_address to = socket_address_of(at->is_v6, at->address, at->port);
-    int fd = socket(to.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    if (fd < 0)
-        return FAILURE_TIMEOUT;
-    hide_connection(fd);
-    int error = connect(fd, &to.any, sizeof(to)) == 0 ? 0 : errno;
-    socklen_t len = sizeof(error);
-    if (error == EINPROGRESS && poll(&(struct pollfd){.fd = fd, .events = POLLOUT}, 1, timeout_ms) == 1)
-        (void)getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &len);
-    bool has_reset = error == ECONNREFUSED && !connection_is_unanswered(fd);
-    close(fd);
-
-    if (error == 0)
-        return FAILURE_NONE;
-    return has_reset ? FAILURE_REFUSED : FAILURE_TIMEOUT;
-}
-
-/* Returns the result of the first endpoint that does not refuse, or FAILURE_REFUSED. */
+/* Returns the result of the first endpoint that does not refuse, or FAILURE_REFUSED. As in the server's probes, only a
+ * reset is a refusal, and an ICMP error is a timeout. */
 static enum failure_kind try_endpoints(const struct ip_endpoint *endpoints, size_t n, int timeout_ms)
 {
-    enum failure_kind kind = FAILURE_REFUSED;
-    for (size_t i = 0; i < n && kind == FAILURE_REFUSED; i++)
-        kind = try_endpoint(&endpoints[i], timeout_ms);
-    return kind;
+    for (size_t i = 0; i < n; i++) {
+        int result = dial_try(&endpoints[i], DIAL_HIDDEN, (uint32_t)timeout_ms);
+        if (result != ECONNREFUSED)
+            return result == 0 ? FAILURE_NONE : FAILURE_TIMEOUT;
+    }
+    return FAILURE_REFUSED;
 }
 
 enum failure_kind port_check_connect(const struct port_check *p, int timeout_ms)
