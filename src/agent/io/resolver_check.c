@@ -2,7 +2,6 @@
 
 #include "agent/io/resolver_check.h"
 
-#include <netdb.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -13,6 +12,7 @@
 #include "base/minmax.h"
 #include "base/text/cstr.h"
 #include "dns/header.h"
+#include "platform/net/dns_socket.h"
 #include "platform/sys/random.h"
 
 #define RESOLVER_DIR ROLLCALL_CONFIG_DIR "/resolver/" /* See setup/local_resolver.sh. */
@@ -60,17 +60,8 @@ static void finish(struct resolver_check *c, enum lookup_state state)
 /* Returns the socket on which the response will arrive, or -1. */
 static int send_query(const struct resolver_check *c, const char *server)
 {
-    const struct addrinfo hints = {.ai_socktype = SOCK_DGRAM, .ai_flags = AI_NUMERICHOST | AI_NUMERICSERV};
-    struct addrinfo *to;
-    if (getaddrinfo(server, "53", &hints, &to) != 0)
-        return -1;
-    int fd = socket(to->ai_family, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    if (fd >= 0 && (connect(fd, to->ai_addr, to->ai_addrlen) != 0 || send(fd, c->query, c->query_len, 0) < 0)) {
-        close(fd);
-        fd = -1;
-    }
-    freeaddrinfo(to);
-    return fd;
+    struct forward_server to;
+    return name_server_parse(server, &to) ? name_server_ask(&to, false, c->query, c->query_len, 0) : -1;
 }
 
 /* With `options rotate`, each server gets its share of the lookups, so one fresh response is not enough. */

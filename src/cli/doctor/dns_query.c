@@ -5,25 +5,21 @@
 #include "cli/doctor/dns_query.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <ldns/ldns.h>
-#include <netdb.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <sys/time.h>
 #include <unistd.h>
 
 #include "base/io/clock.h"
 #include "base/minmax.h"
+#include "base/text/number.h"
 #include "base/xalloc.h"
-#include "client/client.h"
 #include "dns/name.h"
 #include "dns/wire.h"
+#include "platform/net/dns_socket.h"
 
 #define RETRANSMIT_MS     1000
 #define OPTION_PADDING    12 /* RFC 7830 */
-#define FRAME_LEN         2  /* size of the length prefix of a TCP message */
 #define OPTION_HEADER_LEN 4U
 #define TYPE_CLASS_LEN    4U /* the rest of a question after its name */
 
@@ -62,39 +58,9 @@ static int build_query(const struct dns_query *q, struct packet *out, struct err
     return 0;
 }
 
-/* Returns a socket that is connected to the name server, or a negative error code. */
-static int open_udp(const struct dns_query *q, struct err *e)
+static int fail_to_send(struct err *e)
 {
-    const struct addrinfo hints = {.ai_socktype = SOCK_DGRAM, .ai_flags = AI_NUMERICHOST | AI_NUMERICSERV};
-    struct addrinfo *to;
-    int failure = getaddrinfo(q->address, q->port, &hints, &to);
-    if (failure != 0)
-        return err_set(e, ERR_BADARG, "%s", gai_strerror(failure));
-    int fd = socket(to->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    int rc = fd;
-    if (fd < 0 || connect(fd, to->ai_addr, to->ai_addrlen) != 0) {
-        rc = err_set(e, ERR_IO, "%s", strerror(errno));
-        close(fd);
-    }
-    freeaddrinfo(to);
-    return rc;
-}
-
-/* Receives one datagram, or `len` bytes of a stream, from a blocking socket. Returns the length, which is less if the
- * stream ends or stalls, ERR_MORE if nothing has arrived at `until_ms`, or ERR_IO. */
-static int receive(int fd, uint8_t *to, size_t len, uint64_t until_ms, struct err *e)
-{
-    int left_ms = clock_left_ms(until_ms) + 1; /* 0 would mean no limit. */
-    const struct timeval limit = {.tv_sec = left_ms / 1000, .tv_usec = left_ms % 1000 * 1000};
-    (void)setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit));
-    ssize_t n = recv(fd, to, len, MSG_WAITALL);
-    if (n > 0)
-        return (int)n;
-    if (n == 0)
-        return err_set(e, ERR_IO, "the connection was closed");
-    if (errno == EAGAIN || errno == EINTR)
-        return err_set(e, ERR_MORE, "no response");
-    return err_set(e, ERR_IO, "%s", strerror(errno));
+    return err_set(e, ERR_IO, "%s", errno == EAGAIN ? "timed out" : strerror(errno));
 }
 
 static bool is_response(const uint8_t *packet, int len, uint16_t id)
@@ -102,61 +68,41 @@ static bool is_response(const uint8_t *packet, int len, uint16_t id)
     return len >= DNS_HEADER_LEN && wire_get16(packet) == id && (wire_get16(packet + 2) & DNS_QR) != 0;
 }
 
-/* Sends the query every RETRANSMIT_MS until its response arrives, and ignores other datagrams. Returns the length of
+/* Repeats the query every RETRANSMIT_MS until its response arrives, and ignores other datagrams. Returns the length of
  * the response or a negative error code. */
-static int exchange_udp(int fd, const struct packet *query, uint64_t end_ms, uint8_t response[DNS_TCP_MAX],
-                        struct err *e)
+static int await_datagram(int fd, const struct packet *query, uint64_t end_ms, uint8_t response[DNS_TCP_MAX],
+                          struct err *e)
 {
-    uint64_t resend_ms = 0;
+    uint64_t resend_ms = clock_mono_ms() + RETRANSMIT_MS;
     for (;;) {
-        uint64_t now_ms = clock_mono_ms();
-        if (now_ms >= resend_ms) {
-            resend_ms = now_ms + RETRANSMIT_MS;
-            if (send(fd, query->bytes, query->len, 0) < 0)
-                return err_set(e, ERR_IO, "%s", strerror(errno));
-        }
-        int n = receive(fd, response, DNS_TCP_MAX, MIN(resend_ms, end_ms), e);
-        bool should_resend = n == ERR_MORE && clock_mono_ms() < end_ms;
-        if (should_resend)
-            continue;
-        if (n < 0 || is_response(response, n, wire_get16(query->bytes)))
+        int n = dns_receive(fd, false, response, clock_left_ms(MIN(resend_ms, end_ms)), e);
+        bool keeps_waiting = n == ERR_MORE && clock_mono_ms() < end_ms;
+        if (!keeps_waiting && (n < 0 || is_response(response, n, wire_get16(query->bytes))))
             return n;
+        if (clock_mono_ms() < resend_ms)
+            continue;
+        resend_ms = clock_mono_ms() + RETRANSMIT_MS;
+        if (!dns_send(fd, false, query->bytes, query->len, 0))
+            return fail_to_send(e);
     }
 }
 
-/* Sends the query and receives one length-prefixed response by `end_ms`. Returns its length or a negative error
- * code. */
-static int exchange_tcp(int fd, const struct packet *query, uint64_t end_ms, uint8_t response[DNS_TCP_MAX],
-                        struct err *e)
-{
-    uint8_t prefix[FRAME_LEN];
-    wire_put16(prefix, (uint16_t)query->len);
-    (void)fcntl(fd, F_SETFL, 0); /* Makes the socket block. */
-    if (send(fd, prefix, sizeof(prefix), MSG_MORE | MSG_NOSIGNAL) < 0 ||
-        send(fd, query->bytes, query->len, MSG_NOSIGNAL) < 0)
-        return err_set(e, ERR_IO, "%s", strerror(errno));
-    int n = receive(fd, prefix, sizeof(prefix), end_ms, e);
-    if (n < 0)
-        return n;
-    return receive(fd, response, wire_get16(prefix), end_ms, e); /* A part of a message fails to parse. */
-}
-
-/* Connects, sends the query and receives the response. Returns its length or a negative error code. */
+/* Sends the query and receives the response. Returns its length or a negative error code. */
 static int exchange(const struct dns_query *q, const struct packet *query, uint8_t response[DNS_TCP_MAX], struct err *e)
 {
     uint64_t end_ms = clock_mono_ms() + q->timeout_ms;
-    int fd;
-    if (q->is_tcp)
-        fd = client_connect(q->address, q->port, q->timeout_ms, e);
-    else
-        fd = open_udp(q, e);
+    struct forward_server server;
+    if (!name_server_parse(q->address, &server) || !number_parse_u16(q->port, 0, &server.port))
+        return err_set(e, ERR_BADARG, "expected an IP address and a port");
+    int fd = name_server_ask(&server, q->is_tcp, query->bytes, query->len, clock_left_ms(end_ms));
     if (fd < 0)
-        return fd;
+        return fail_to_send(e);
+
     int len;
     if (q->is_tcp)
-        len = exchange_tcp(fd, query, end_ms, response, e);
+        len = dns_receive(fd, true, response, clock_left_ms(end_ms), e);
     else
-        len = exchange_udp(fd, query, end_ms, response, e);
+        len = await_datagram(fd, query, end_ms, response, e);
     close(fd);
     return len;
 }

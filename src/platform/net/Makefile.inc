@@ -5,6 +5,8 @@ libnet_tls_a_SOURCES = \
 	src/platform/net/dial_blocking.h \
 	src/platform/net/dial_error.c \
 	src/platform/net/dial_error.h \
+	src/platform/net/dns_socket.c \
+	src/platform/net/dns_socket.h \
 	src/platform/net/hostnet/hostnet.c \
 	src/platform/net/hostnet/hostnet.h \
 	src/platform/net/hostnet/kernel.h \

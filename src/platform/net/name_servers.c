@@ -21,9 +21,8 @@
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
-#include "base/text/number.h"
 #include "dns/resolv_conf.h"
-#include "platform/net/socket_address.h"
+#include "platform/net/dns_socket.h"
 
 #define RESOLVED_FILE    "/run/systemd/resolve/resolv.conf" /* Lists the upstreams of systemd-resolved. */
 #define RESOLVED_DROP_IN "/etc/systemd/resolved.conf.d/zz-rollcall_resolver.conf"
@@ -31,25 +30,11 @@
 #define STUB_TIMEOUT_S   5 /* The default of glibc, musl and Go. */
 #define SEPARATORS       " \t\r\n,;"
 
-/* Returns the interface index in an address such as "fe80::1%eth0", or 0. */
-static uint32_t scope_of(const char *text)
-{
-    const char *percent = strchr(text, '%');
-    if (percent == NULL)
-        return 0;
-    uint32_t index = if_nametoindex(percent + 1);
-    if (index == 0) /* systemd-resolved writes the index instead of the name. */
-        index = (uint32_t)number_at_start(percent + 1);
-    return index;
-}
-
 void name_servers_add(struct server_list *list, const char *text)
 {
     struct forward_server server;
-    if (!resolv_conf_parse_server(text, &server))
-        return;
-    server.scope = scope_of(text);
-    server_list_add(list, &server);
+    if (name_server_parse(text, &server))
+        server_list_add(list, &server);
 }
 
 void name_servers_print(struct buf *out, const char *keyword, const struct server_list *list)
@@ -62,23 +47,6 @@ void name_servers_print(struct buf *out, const char *keyword, const struct serve
         else
             buf_printf(out, "%s %s\n", keyword, address);
     }
-}
-
-int name_server_connect(const struct forward_server *server, int type)
-{
-    union socket_address address = socket_address_of(server->is_v6, server->address, server->port);
-    if (server->is_v6)
-        address.v6.sin6_scope_id = server->scope;
-    int fd = socket(address.any.sa_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd < 0)
-        return -1;
-    int rc = connect(fd, &address.any, sizeof(address));
-    if (rc == 0 || errno == EINPROGRESS)
-        return fd;
-    int error = errno;
-    close(fd);
-    errno = error;
-    return -1;
 }
 
 #define FILE_MAX (16 * 1024 * 1024)

@@ -39,10 +39,6 @@ void name_servers_add(struct server_list *list, const char *text);
 /* Appends a line with `keyword` and the address for each server. */
 void name_servers_print(struct buf *out, const char *keyword, const struct server_list *list);
 
-/* Returns a non-blocking socket of `type`, SOCK_DGRAM or SOCK_STREAM, that is connected or connecting to the server, or
- * -1 with errno set. */
-int name_server_connect(const struct forward_server *server, int type);
-
 struct name_servers_record {
     struct server_list list;
     char path[NAME_SERVERS_PATH_MAX]; /* The file that names the first server, or "". */

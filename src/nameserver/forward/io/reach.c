@@ -8,7 +8,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "platform/net/name_servers.h"
+#include "platform/net/dns_socket.h"
 #include "platform/net/socket_address.h"
 
 #define LOOPBACK_NET 127 /* The first byte of an IPv4 loopback address. */
@@ -62,12 +62,11 @@ bool upstream_is_closed_here(const struct hostnet *h, const struct forward_serve
 {
     if (!is_loopback(server) && !hostnet_has_address(h, server->is_v6, server->address))
         return false;
-    int fd = name_server_connect(server, SOCK_DGRAM);
+    static const uint8_t query[] = "\0\0\0\0\0\1\0\0\0\0\0\0\11localhost\0\0\1\0\1"; /* localhost IN A, without RD */
+    int fd = name_server_ask(server, false, query, sizeof(query) - 1, 0);
     if (fd < 0) /* These errors mean that IPv6 is disabled. */
         return errno == EAFNOSUPPORT || errno == EADDRNOTAVAIL || errno == ENETUNREACH;
-    static const char query[] = "\0\0\0\0\0\1\0\0\0\0\0\0\11localhost\0\0\1\0\1"; /* localhost IN A, without RD */
     /* Within one host, the ICMP error arrives before send returns. */
-    (void)send(fd, query, sizeof(query) - 1, 0);
     char byte;
     bool is_closed = recv(fd, &byte, sizeof(byte), 0) < 0 && errno == ECONNREFUSED;
     close(fd);

@@ -18,16 +18,16 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-#include "base/io/timer.h"
-#include "base/xalloc.h"
-#include "nameserver/answer/db/snapshot.h"
 #include "base/hash.h"
 #include "base/io/clock.h"
+#include "base/io/timer.h"
 #include "base/must.h"
+#include "base/xalloc.h"
 #include "dns/wire.h"
+#include "nameserver/answer/db/snapshot.h"
 #include "nameserver/forward/wire.h"
 #include "platform/net/acl.h"
-#include "platform/net/name_servers.h"
+#include "platform/net/dns_socket.h"
 #include "platform/net/sockopt.h"
 
 #define PREFIX_LEN    2 /* Bytes of the length that precedes a message over TCP. */
