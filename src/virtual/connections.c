@@ -12,7 +12,7 @@
 
 #include "base/io/clock.h"
 #include "client/cmdline/cmdline.h"
-#include "virtual/netfilter.h"
+#include "virtual/netfilter/conntrack.h"
 
 #define ROUND_S  10 /* Seconds are counted, so that a stall of this process does not pass for silence. */
 #define PROBE_MS 1000

@@ -20,7 +20,7 @@
 #include "base/io/file.h"
 #include "base/xalloc.h"
 #include "client/cmdline/cmdline.h"
-#include "virtual/netfilter.h"
+#include "virtual/netfilter/ruleset.h"
 
 #define TICK_MS     500
 #define RETRY_MS    2000

@@ -1,5 +1,5 @@
 /* Tests on virtual time which connections are moved, watched or reset. The kernel is a fake, which takes the place of
- * netfilter.c and reach.c, because these timelines would take minutes with the real one. */
+ * conntrack.c and reach.c, because these timelines would take minutes with the real one. */
 #include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "virtual/connections.h"
-#include "virtual/netfilter.h"
+#include "virtual/netfilter/conntrack.h"
 #include "tests/lib/fakes/clock.h"
 
 #define FDS_MAX 256

@@ -12,7 +12,8 @@
 
 #include "client/signals.h"
 #include "virtual/loader.h"
-#include "virtual/netfilter.h"
+#include "virtual/netfilter/conntrack.h"
+#include "virtual/netfilter/ruleset.h"
 #include "tests/lib/c/capture.h"
 #include "tests/lib/c/temporary.h"
 #include "tests/lib/fakes/clock.h"
