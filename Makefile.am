@@ -6,7 +6,7 @@ AM_CPPFLAGS = -iquote $(top_srcdir)/src -DROLLCALL_CONFIG='"$(sysconfdir)/rollca
 AM_CFLAGS = -std=gnu11 $(RC_WARN) $(RC_HARDEN_CFLAGS) $(RC_SANITIZE) -fno-strict-aliasing -pthread \
 	$(LDNS_CFLAGS) $(INIH_CFLAGS) $(CURL_CFLAGS) $(JANSSON_CFLAGS) \
 	$(SQLITE_CFLAGS) $(NGHTTP2_CFLAGS) $(OPENSSL_CFLAGS) $(PROTOBUF_C_CFLAGS) $(CARES_CFLAGS) $(MICROHTTPD_CFLAGS) $(GNUTLS_CFLAGS) \
-	$(SECCOMP_CFLAGS) $(FSTRM_CFLAGS)
+	$(SECCOMP_CFLAGS) $(MNL_CFLAGS) $(FSTRM_CFLAGS)
 AM_LDFLAGS = $(RC_HARDEN_LDFLAGS) $(RC_SANITIZE) -pthread
 
 bin_PROGRAMS =
@@ -88,7 +88,7 @@ IO_LIBS = $(http_io_libs) libsync_io.a $(etcd_io_libs) libservicefile_io.a libse
 	libquerylog_io.a $(dnstap_libs) libstore_io.a \
 	libnet.a libnet_tls.a libsys.a libconfig_io.a libdns_io.a libbase_io.a $(PURE_LIBS) $(CURL_LIBS) $(CARES_LIBS) \
 	$(SQLITE_LIBS) $(NGHTTP2_LIBS) $(OPENSSL_LIBS) $(PROTOBUF_C_LIBS) $(MICROHTTPD_LIBS) $(GNUTLS_LIBS) $(EV_LIBS) \
-	$(SECCOMP_LIBS) $(FSTRM_LIBS)
+	$(SECCOMP_LIBS) $(MNL_LIBS) $(FSTRM_LIBS)
 
 include tests/lib/Makefile.inc
 if TESTS_ON

@@ -56,6 +56,7 @@ AC_DEFUN([RC_LIB], [
 RC_PKG([LDNS], [ldns], [1.7.1], [libldns-dev])
 RC_PKG([INIH], [inih], [], [libinih-dev])
 RC_PKG([JANSSON], [jansson], [2.11], [libjansson-dev])
+RC_PKG([MNL], [libmnl], [1.0.4], [libmnl-dev])
 RC_PKG([OPENSSL], [openssl], [1.1.1], [libssl-dev])
 AS_IF([test $enable_server = yes], [RC_PKG([SQLITE], [sqlite3], [3.34], [libsqlite3-dev])])
 AS_IF([test $enable_agent = yes], [

@@ -4,7 +4,7 @@
 # Build dependencies.
 packages_build="gcc libc6-dev make autoconf automake pkgconf libev-dev libldns-dev libinih-dev libjansson-dev
     libcurl4-openssl-dev libc-ares-dev libsqlite3-dev libnghttp2-dev libssl-dev libprotobuf-c-dev protobuf-c-compiler
-    libmicrohttpd-dev libgnutls28-dev libseccomp-dev libfstrm-dev"
+    libmicrohttpd-dev libgnutls28-dev libseccomp-dev libfstrm-dev libmnl-dev"
 # Tools used by the demo.
 packages_try="bind9-dnsutils redis-tools"
 # Unit tests and core system tests.

@@ -44,4 +44,4 @@ libclient_a_SOURCES = \
 noinst_LIBRARIES += libport_check.a
 libport_check_a_SOURCES = src/control/health/io/port_check.c src/control/health/io/port_check.h
 
-CLIENT_LIBS = libclient.a libport_check.a libnet_tls.a libconfig_io.a libconfig.a $(OPENSSL_LIBS) $(INIH_LIBS)
+CLIENT_LIBS = libclient.a libport_check.a libnet_tls.a libconfig_io.a libconfig.a $(OPENSSL_LIBS) $(INIH_LIBS) $(MNL_LIBS)

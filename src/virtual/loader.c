@@ -11,6 +11,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <linux/rtnetlink.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,6 +21,7 @@
 #include "base/io/file.h"
 #include "base/xalloc.h"
 #include "client/cmdline/cmdline.h"
+#include "platform/net/netlink.h"
 #include "virtual/netfilter/ruleset.h"
 
 #define TICK_MS     500
@@ -255,7 +257,7 @@ int loader_start(struct rule_loader *l, struct err *e)
 {
     struct buf saved = {0};
     l->changes_fd = netfilter_subscribe();
-    l->routes_fd = netfilter_subscribe_routes();
+    l->routes_fd = netlink_subscribe(NETLINK_ROUTE, RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_ROUTE);
     l->handle = netfilter_table_handle();
     l->is_inherited = l->handle != 0;
     if (file_read(l->path, &saved) == 0) {
@@ -275,12 +277,12 @@ uint64_t loader_tick(void *loader)
 {
     struct rule_loader *l = loader;
     /* Only a missing table is urgent. Two processes would otherwise replace each other's table without a pause. */
-    bool is_missing = netfilter_has_changed(l->changes_fd) && netfilter_table_handle() == 0;
+    bool is_missing = netlink_discard(l->changes_fd) && netfilter_table_handle() == 0;
     if (!is_missing && clock_mono_ms() < l->tick_ms)
         return l->tick_ms;
 
     virtual_inspect_host(l->table);
-    if (netfilter_has_changed(l->routes_fd)) {
+    if (netlink_discard(l->routes_fd)) {
         l->has_new_routes = true;
         virtual_inspect_routes(l->table);
     }

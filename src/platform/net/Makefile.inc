@@ -11,6 +11,8 @@ libnet_tls_a_SOURCES = \
 	src/platform/net/hostnet/hostnet.h \
 	src/platform/net/hostnet/kernel.h \
 	src/platform/net/hostnet/netlink.c \
+	src/platform/net/netlink.c \
+	src/platform/net/netlink.h \
 	src/platform/net/open_ports.c \
 	src/platform/net/open_ports.h \
 	src/platform/net/peer_user.c \

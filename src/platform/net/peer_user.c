@@ -11,7 +11,6 @@
 
 #include <dirent.h>
 #include <linux/inet_diag.h>
-#include <linux/netlink.h>
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -24,6 +23,7 @@
 
 #include "base/text/number.h"
 #include "base/xalloc.h"
+#include "platform/net/netlink.h"
 #include "platform/net/socket_address.h"
 
 static enum operator_verdict verdict_of(bool is_operator)
@@ -76,42 +76,30 @@ static void copy_endpoint(const struct sockaddr_storage *from, void *address, __
     *port = htons(at.port);
 }
 
-/* Looks up this host's TCP socket that is bound to `from` and connected to `to`. Returns 0, ERR_NOTFOUND, or ERR_IO if
- * the kernel cannot be asked. */
+static int copy_socket(const struct nlmsghdr *message, void *out)
+{
+    memcpy(out, mnl_nlmsg_get_payload(message), sizeof(struct inet_diag_msg));
+    return MNL_CB_OK;
+}
+
+/* Looks up this host's TCP socket that is bound to `from` and connected to `to`. Returns 0, ERR_UNAVAILABLE if there is
+ * none, or ERR_IO if the kernel cannot be asked. */
 static int find_socket(const struct sockaddr_storage *from, const struct sockaddr_storage *to,
                        struct inet_diag_msg *out)
 {
-    struct {
-        struct nlmsghdr header;
-        struct inet_diag_req_v2 body;
-    } request = {
-        .header = {.nlmsg_len = sizeof(request), .nlmsg_type = SOCK_DIAG_BY_FAMILY, .nlmsg_flags = NLM_F_REQUEST},
-        .body = {.sdiag_family = (uint8_t)from->ss_family,
-                 .sdiag_protocol = IPPROTO_TCP,
-                 .id.idiag_cookie = {INET_DIAG_NOCOOKIE, INET_DIAG_NOCOOKIE}},
-    };
-    struct {
-        struct nlmsghdr header;
-        struct inet_diag_msg body;
-    } reply;
-    copy_endpoint(from, request.body.id.idiag_src, &request.body.id.idiag_sport);
-    copy_endpoint(to, request.body.id.idiag_dst, &request.body.id.idiag_dport);
+    struct inet_diag_req_v2 body = {.sdiag_family = (uint8_t)from->ss_family,
+                                    .sdiag_protocol = IPPROTO_TCP,
+                                    .id.idiag_cookie = {INET_DIAG_NOCOOKIE, INET_DIAG_NOCOOKIE}};
+    copy_endpoint(from, body.id.idiag_src, &body.id.idiag_sport);
+    copy_endpoint(to, body.id.idiag_dst, &body.id.idiag_dport);
+    union netlink_request request;
+    netlink_prepare(&request, SOCK_DIAG_BY_FAMILY, 0, &body, sizeof(body));
 
-    static _Thread_local int fd = -1; /* It stays open, because opening it costs more than the lookup. */
-    if (fd < 0)
-        fd = socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_SOCK_DIAG);
-    if (fd < 0)
-        return ERR_IO;
-    ssize_t len = -1;
-    if (send(fd, &request, sizeof(request), 0) == (ssize_t)sizeof(request))
-        len = recv(fd, &reply, sizeof(reply), 0); /* The kernel has replied when send returns. */
-    if (len < 0)
-        return ERR_IO;
-    if (len != (ssize_t)sizeof(reply) || reply.header.nlmsg_type != SOCK_DIAG_BY_FAMILY)
-        return ERR_NOTFOUND;
-
-    *out = reply.body;
-    return 0;
+    static _Thread_local struct mnl_socket *nl; /* It stays open, because opening it costs more than the lookup. */
+    if (nl == NULL)
+        nl = netlink_open(NETLINK_SOCK_DIAG);
+    *out = (struct inet_diag_msg){.idiag_inode = 0}; /* A reply without a socket then belongs to nobody. */
+    return nl != NULL ? netlink_ask(nl, &request, copy_socket, out) : ERR_IO;
 }
 
 bool peer_listener_user(const struct sockaddr *address, socklen_t len, uid_t *out)

@@ -3,16 +3,13 @@
 #include "virtual/netfilter/ruleset.h"
 
 #include <endian.h>
-#include <errno.h>
 #include <netinet/in.h> /* With musl, it must precede the kernel's headers. */
 #include <linux/netfilter.h>
 #include <linux/netfilter/nf_tables.h>
 #include <linux/netfilter/nfnetlink.h>
-#include <linux/rtnetlink.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
+#include "platform/net/netlink.h"
 #include "virtual/netfilter/program.h"
 
 int netfilter_load(const struct buf *rules, struct err *e)
@@ -35,92 +32,45 @@ bool netfilter_accepts(const struct buf *rules)
 
 #define NFTABLES_MESSAGE(type) (NFNL_SUBSYS_NFTABLES << 8 | (type))
 
-struct table_message {
-    struct nlmsghdr header;
-    struct nfgenmsg body;
-    uint8_t attributes[512];
-};
-
-#define HEADER_LEN offsetof(struct table_message, attributes)
-
-static void add_name(struct table_message *m, uint16_t type, const char *name)
+/* Passes the kernel's description of our table, or of a chain in it, to `each`, which may be NULL. Returns false if
+ * there is no such object. It does not use nft, because this is polled and nft would read the whole rule set. */
+static bool describe(const char *chain, mnl_cb_t each, void *arg)
 {
-    const struct nlattr a = {sizeof(a) + strlen(name) + 1, type};
-    uint8_t *at = m->attributes + (m->header.nlmsg_len - HEADER_LEN);
-    memcpy(at, &a, sizeof(a));
-    strcpy((char *)at + sizeof(a), name);
-    m->header.nlmsg_len += NLMSG_ALIGN(a.nla_len);
-}
-
-/* Puts the kernel's description of our table, or of a chain in it, into `m`. Returns its length, or 0 if there is no
- * such object. It does not use nft, because this is polled and nft would read the whole rule set. */
-static size_t describe(const char *chain, struct table_message *m)
-{
-    *m = (struct table_message){
-        .header = {.nlmsg_len = HEADER_LEN,
-                   .nlmsg_type = NFTABLES_MESSAGE(chain != NULL ? NFT_MSG_GETCHAIN : NFT_MSG_GETTABLE),
-                   .nlmsg_flags = NLM_F_REQUEST},
-        .body.nfgen_family = NFPROTO_INET};
-    add_name(m, chain != NULL ? (int)NFTA_CHAIN_TABLE : (int)NFTA_TABLE_NAME, NFTABLES_TABLE);
+    const struct nfgenmsg body = {.nfgen_family = NFPROTO_INET};
+    union netlink_request request;
+    netlink_prepare(&request, NFTABLES_MESSAGE(chain != NULL ? NFT_MSG_GETCHAIN : NFT_MSG_GETTABLE), 0, &body,
+                    sizeof(body));
+    mnl_attr_put_strz(&request.header, chain != NULL ? (int)NFTA_CHAIN_TABLE : (int)NFTA_TABLE_NAME, NFTABLES_TABLE);
     if (chain != NULL)
-        add_name(m, NFTA_CHAIN_NAME, chain);
+        mnl_attr_put_strz(&request.header, NFTA_CHAIN_NAME, chain);
 
-    int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER);
-    ssize_t len = -1;
-    if (send(fd, m, m->header.nlmsg_len, 0) > 0)
-        len = recv(fd, m, sizeof(*m), MSG_DONTWAIT);
-    close(fd);
-    return len < 0 || m->header.nlmsg_type == NLMSG_ERROR ? 0 : (size_t)len;
+    struct mnl_socket *nl = netlink_open(NETLINK_NETFILTER);
+    bool exists = nl != NULL && netlink_ask(nl, &request, each, arg) == 0;
+    netlink_close(nl);
+    return exists;
 }
 
 bool netfilter_has_chain(const char *name)
 {
-    struct table_message m;
-    return describe(name, &m) > 0;
+    return describe(name, NULL, NULL);
+}
+
+static int copy_handle(const struct nlmsghdr *message, void *out)
+{
+    struct netlink_span value = netlink_find(netlink_attributes(message, sizeof(struct nfgenmsg)), NFTA_TABLE_HANDLE);
+    if (value.len == sizeof(uint64_t))
+        memcpy(out, value.data, value.len);
+    return MNL_CB_OK;
 }
 
 uint64_t netfilter_table_handle(void)
 {
-    struct table_message m;
-    struct nlattr a;
-    uint64_t handle;
-    size_t len = describe(NULL, &m);
-    for (size_t at = 0; HEADER_LEN + at + sizeof(a) + sizeof(handle) <= len; at += NLMSG_ALIGN(a.nla_len)) {
-        memcpy(&a, m.attributes + at, sizeof(a));
-        memcpy(&handle, m.attributes + at + sizeof(a), sizeof(handle));
-        if (a.nla_type == NFTA_TABLE_HANDLE)
-            return be64toh(handle);
-        if (a.nla_len == 0)
-            break;
-    }
-    return 0;
-}
-
-static int subscribe(int protocol, uint32_t groups)
-{
-    const struct sockaddr_nl address = {.nl_family = AF_NETLINK, .nl_groups = groups};
-    int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_NONBLOCK | SOCK_CLOEXEC, protocol);
-    if (fd < 0 || bind(fd, (const void *)&address, sizeof(address)) == 0)
-        return fd;
-    close(fd);
-    return -1;
+    uint64_t handle = 0;
+    describe(NULL, copy_handle, &handle);
+    return be64toh(handle);
 }
 
 int netfilter_subscribe(void)
 {
-    return subscribe(NETLINK_NETFILTER, 1 << (NFNLGRP_NFTABLES - 1));
-}
-
-int netfilter_subscribe_routes(void)
-{
-    return subscribe(NETLINK_ROUTE, RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_ROUTE);
-}
-
-bool netfilter_has_changed(int fd)
-{
-    bool has_changed = false;
-    char start;
-    while (recv(fd, &start, sizeof(start), 0) > 0 || errno == ENOBUFS)
-        has_changed = true;
-    return has_changed;
+    return netlink_subscribe(NETLINK_NETFILTER, 1 << (NFNLGRP_NFTABLES - 1));
 }

@@ -14,9 +14,5 @@ uint64_t netfilter_table_handle(void);
 bool netfilter_has_chain(const char *name); /* in our table */
 /* Returns a socket that becomes readable when any nftables rule changes, or -1. The caller closes it. */
 int netfilter_subscribe(void);
-/* The same for the routes. */
-int netfilter_subscribe_routes(void);
-/* Discards the notifications on either socket. Returns true if there were any. */
-bool netfilter_has_changed(int fd);
 
 #endif

@@ -7,7 +7,8 @@
 #include "platform/net/hostnet/hostnet.h"
 
 /* Fills `h`, which must be zero except for `peer`, through rtnetlink(7). The caller calls hostnet_fini even after a
- * failure. Returns 0, ERR_MORE if the network has changed during each of a few attempts, or ERR_IO with errno set. */
+ * failure. Returns 0, ERR_MORE if the network has changed during each of a few attempts, or another error with errno
+ * set. */
 int hostnet_read_netlink(struct hostnet *h) MUST_CHECK;
 
 /* Returns a non-blocking socket that becomes readable when an interface, an address, a route or a policy rule changes,
