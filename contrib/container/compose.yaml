@@ -1,5 +1,5 @@
 # A server with tokens and TLS, an agent, a scaled web service, and a client that finds it by name.
-# See docs/application-hosts.md.
+# See docs/registering.md.
 services:
   # Creates the tokens and a self-signed certificate on the first start.
   setup:

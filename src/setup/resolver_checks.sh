@@ -44,7 +44,7 @@ check_resolved_transport() {
     if uses_dns_over_tls; then
         report error "systemd-resolved uses DNSOverTLS, but the local resolver sends queries unencrypted" \
             "Let unbound or stubby on 127.0.0.2 encrypt them, and set DNS=127.0.0.2, Domains=~. and DNSOverTLS=no." \
-            "See \"Encrypted DNS\" in configuring-hosts.md."
+            "See \"Encrypted DNS\" in hosts.md."
     elif [[ $(list_sources "$(list_default_links)") =~ ([0-9.]+\.[0-9]+|\[[^]]*\]):[0-9]+ ]]; then
         report error "systemd-resolved has the name server ${BASH_REMATCH[0]}, but the local resolver drops its port" \
             "Remove it from DNS=, keep Domains=, and put these lines into $resolver_dir/conf.d/own.conf." \

@@ -184,7 +184,7 @@ CASES = {
     "slow-check": Case("Only the probes of most take 12 s, for 20 s", partial(false_alarm, State(probe_s=12)),
                        load=0.6, limit=None),
     "after-overload": Case("One breaks 5 s after an overload", after_overload, load=1.1, limit=9),
-    # These limits allow each event the time in docs/health-checks.md, or 4 s for a tag, and 1 s for the DNS cache.
+    # These limits allow each event the time in rollcall-health(7), or 4 s for a tag, and 1 s for the DNS cache.
     "rolling": Case("Rolling deployment", rolling, load=0.4, limit=6),
     "rolling-pair": Case("Rolling deployment of two instances", rolling, load=0.4, limit=6, sizes=(2,)),
     "crash-loop": Case("One is in a crash loop", crash_loop, load=0.4, limit=10),

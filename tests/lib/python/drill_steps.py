@@ -15,7 +15,7 @@ from cluster_faults import HEALING_S, NODES, PORT
 from drill_judge import GROUP_WAIT_S, MARGIN_S, PAGED_S, RETURN_S, SAMPLE_S
 from drill_site import SERVICES, Instance
 
-# From health-checks.md, cluster.md and application-hosts.md.
+# From rollcall-health(7), docs/health.md and docs/cluster.md.
 EXIT_S = 0.5      # The process dies, and it has an HTTP check or is the child of `rollcall run`.
 PROBED_S = 8      # The host dies, and the servers run the check.
 SILENT_S = 13     # The host dies, and the servers have no check.

@@ -39,7 +39,7 @@ class Play:
 
     def __init__(self, site, addresses, *changes):
         self.directory, self.addresses = site.directory, addresses
-        guide = Path(source_path("docs/application-hosts.md")).read_text(encoding="utf-8")
+        guide = Path(source_path("docs/registering.md")).read_text(encoding="utf-8")
         text = re.search(r"```yaml\n(- name: Restart.*?)```", guide, re.S)[1]
         for old, new in changes:
             assert old in text

@@ -375,5 +375,5 @@ def test_it_names_the_drain_that_an_interrupted_play_has_left(site, drain):
 
 
 def test_the_guide_restarts_an_only_instance_without_a_drain():
-    guide = Path(source_path("docs/application-hosts.md")).read_text(encoding="utf-8")
+    guide = Path(source_path("docs/registering.md")).read_text(encoding="utf-8")
     assert "only instance, restart it without a drain" in guide

@@ -62,7 +62,7 @@ def test_advice_fixes_a_local_resolver(host, program, file):
     assert lines == snippet(file)
     process.kill()
     process.wait()
-    lines += lines.replace("service.local", "10.in-addr.arpa")  # reverse lookups; see README.md
+    lines += lines.replace("service.local", "10.in-addr.arpa")  # reverse lookups; see docs/dns.md
     if program == "unbound":
         lines += 'server:\n  local-zone: "10.in-addr.arpa." nodefault\n'
     h.start_resolver(program, lines, " ".join(re.findall(r"validate-except { (.*?) };", lines)))

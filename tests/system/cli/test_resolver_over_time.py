@@ -56,7 +56,7 @@ def follows_a_change(site):
 
 def cure(case):
     """Returns the command in that row of "If a name is stale" in the guide."""
-    guide = Path(source_path("docs/configuring-hosts.md")).read_text(encoding="utf-8")
+    guide = Path(source_path("docs/hosts.md")).read_text(encoding="utf-8")
     return re.search(rf"^\| [^|]*{case}[^|]* \| `sudo ([^`]*)`", guide, re.MULTILINE)[1]
 
 

@@ -289,7 +289,7 @@ def test_failover_between_clusters_passes_the_resolver(host, server, name):
 
 
 def test_reverse_zone_through_unbound_keeps_other_names(host):
-    """Follows "Reverse lookups" in contrib/resolver/README.md."""
+    """Follows the advice for reverse lookups in docs/dns.md."""
     host.server.register_host("app1", SERVICE_ADDRESS)
     lines = snippet(host, "unbound")
     lines += lines.replace("service.local", "10.in-addr.arpa")

@@ -143,6 +143,7 @@ class Terminal:
 
     def start_server(self):
         """Starts the server as its systemd unit does."""
+        self.run("rm -f rollcalld.log")  # The new job could truncate it after the wait has seen the old "ready".
         self.run('"$ROLLCALLD" -c /etc/rollcall/rollcalld.conf >rollcalld.log 2>&1 & echo $! >/run/rollcalld.pid')
         self.wait("cat rollcalld.log", "... event=ready ...")
 

@@ -77,18 +77,18 @@ def test_redis_is_served_after_loading_and_the_tag_follows_its_role(lone_host, s
     wait_for_text(log, "Loading RDB")
 
     s = server()
-    register(s, "docs/health-checks.md", "cache", "ready", 6379)
-    register(s, "docs/databases.md", "cache", "role", 6379)
-    assert check(s, "cache", "ready") == check(s, "cache", "role") == MISMATCH
+    register(s, "docs/health.md", "cache", "ready", 6379)
+    register(s, "docs/health.md", "sessions", "role", 6379)
+    assert check(s, "cache", "ready") == check(s, "sessions", "role") == MISMATCH
     client.config_set("key-load-delay", 0)
     wait_for_text(log, "Ready to accept")
     startup_log = log.read_text()
     wait_until(lambda: check(s, "cache", "ready") == MATCH)
-    wait_until(lambda: s.query_records("primary.cache.service.local") == [ADDRESS])
+    wait_until(lambda: s.query_records("primary.sessions.service.local") == [ADDRESS])
     assert log.read_text() == startup_log
     client.execute_command("REPLICAOF", ADDRESS, 1)
-    wait_until(lambda: not s.query_records("primary.cache.service.local"))
-    assert check(s, "cache", "role") == MATCH
+    wait_until(lambda: not s.query_records("primary.sessions.service.local"))
+    assert check(s, "sessions", "role") == MATCH
 
 
 def test_postgresql_is_not_served_while_it_recovers(lone_host, server, tmp_path):
@@ -109,11 +109,11 @@ def test_postgresql_is_not_served_while_it_recovers(lone_host, server, tmp_path)
                         stdout=output, stderr=subprocess.STDOUT)
     wait_for_text(log, "listening on")
     s = server()
-    register(s, "docs/health-checks.md", "pg", "early", 5432)
+    register(s, "docs/health.md", "pg", "early", 5432)
     assert [check(s, "pg", "early", k) for k in (0, 1)] == [("passing", "connected"), MISMATCH]
     finished.touch()
     wait_for_text(log, "ready to accept connections")
-    register(s, "docs/health-checks.md", "pg", "late", 5432)
+    register(s, "docs/health.md", "pg", "late", 5432)
     assert check(s, "pg", "late", 1) == MATCH
     assert s.query_records("pg.service.local") == [ADDRESS]
 
@@ -124,7 +124,7 @@ def test_smtp_server_is_served_once_it_greets(lone_host, server):
     smtp = controller.Controller(object(), hostname=ADDRESS, port=587, server_hostname="mail.test")
     smtp.start()
     try:
-        register(s, "docs/health-checks.md", "mail", "up", 587)
+        register(s, "docs/health.md", "mail", "up", 587)
     finally:
         smtp.stop()
     assert check(s, "mail", "up", 1) == MATCH
@@ -135,5 +135,5 @@ def test_smtp_server_is_served_once_it_greets(lone_host, server):
 
     with socket.create_server((ADDRESS, 25)) as listener:
         threading.Thread(target=turn_away, daemon=True).start()
-        register(s, "docs/health-checks.md", "mail", "busy", 25)
+        register(s, "docs/health.md", "mail", "busy", 25)
     assert check(s, "mail", "busy", 1) == MISMATCH

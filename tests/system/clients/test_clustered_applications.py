@@ -26,7 +26,7 @@ INSTALL_DEBIAN = "mount -t overlay none -o lowerdir=/usr:$APPLICATIONS/debian/us
 
 
 def blocks(heading):
-    text = Path(source_path("docs/clustered-applications.md")).read_text(encoding="utf-8")
+    text = Path(source_path("docs/applications.md")).read_text(encoding="utf-8")
     section = text.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
     return re.findall(r"^```\w+\n(.*?)^```$", section, re.M | re.S)
 
@@ -105,7 +105,7 @@ def site(server, tmp_path):
 
 
 def test_etcd_with_srv_records(site):
-    example = "\n".join(text for text, _ in steps("docs/querying-services.md") if "etcd" in text)
+    example = "\n".join(text for text, _ in steps("docs/dns.md") if "etcd" in text)
     site.start_members("etcd", f"{{ {example}\n}} &")
     for member in site.members:
         member.run("etcdctl member list | grep -c ', started,'", "3")

@@ -73,7 +73,7 @@ def test_guide_loses_no_request(tmp_path):
 
         t.install()
         t.use_default_client_settings()
-        guide = Guide("docs/migrating-from-consul.md", t)
+        guide = Guide("docs/consul.md", t)
         t.run(f"ln -s {Tool('consul').program} {Tool('hcl2json').program} /usr/local/bin/")
         t.run("ip address add 10.0.0.53/32 dev lo")
         t.run("mkdir site && { python3 -m http.server --directory site 8080 2>/dev/null & }")

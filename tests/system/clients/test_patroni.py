@@ -1,4 +1,4 @@
-"""A real Patroni switchover, set up as in docs/databases.md. psql finds the primary through glibc's resolver."""
+"""A real Patroni switchover, set up as in docs/health.md. psql finds the primary through glibc's resolver."""
 
 import json
 import os

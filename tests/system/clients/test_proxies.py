@@ -113,7 +113,7 @@ def test_haproxy_with_the_longest_instance_names(lan):
 def test_haproxy_with_the_name_server_of_the_migration_guide_uses_all_of_nomads_instances(lan):
     for n, address in enumerate(addresses(24)):
         lan.register({address: 1}, "web", "ID", f"nomad-task-{n:08}-7c1e-4b52-9d0a-3f6b8e21c4d7-group-web-http")
-    guide = Path(source_path("docs/migrating-from-consul.md")).read_text(encoding="utf-8")
+    guide = Path(source_path("docs/consul.md")).read_text(encoding="utf-8")
     settings = re.findall("`((?:nameserver|accepted_payload_size) .*?)`", guide)
     start_haproxy(lan.client, "\n".join([
         "resolvers rollcall", *settings, "backend web",
@@ -168,7 +168,7 @@ def test_nginx_upstream_gets_every_instance(lan, count):
 
 def start_nginx_of_guide(lan, first_word):
     """Starts nginx with an example of the guide, before the service has an instance."""
-    (text,) = (text for text, _ in steps("docs/applications.md") if text.startswith(first_word))
+    (text,) = (text for text, _ in steps("docs/balancing.md") if text.startswith(first_word))
     start_nginx(lan.client, text + "server { listen 8081; return 200 ready; }")
     wait_until(lambda: get(lan, 8081), what="nginx has started")
     assert get(lan) is None

@@ -16,6 +16,15 @@ from tools import Tool
 
 MOVING_TRAFFIC = ("Shift traffic to a canary", "Take a host out for maintenance", "Review overrides")
 MY_SERVER = "#!/bin/sh\nexec nc -lk 10.0.0.5 8080"
+AGENT_SECTIONS = ["Register packaged daemons", "Register containers", "Deploy without losing requests"]
+RENAME_SECTION = "Rename or retire a service"
+DATABASE_SECTION = "Follow a database's primary"
+REGION_SECTIONS = ["Regions", "Failover between data centers"]
+SITE_DNS = """options { listen-on { 127.0.0.2; }; listen-on-v6 { none; }; pid-file none; directory "/var/lib";
+    validate-except { "service.local"; }; forward only; forwarders { 127.0.0.99; }; };
+controls { };
+zone "corp.example" { type primary; file "/etc/corp.zone"; };
+include "/etc/rollcall.bind";"""
 # Looks web up before it is registered, and again after each change has outlasted a cache of one second.
 JAVA_APP = """public class App {
     public static void main(String[] args) throws Exception {
@@ -193,7 +202,8 @@ def test_alerts(terminal, guide):
 
 
 @pytest.mark.soak
-def test_application_hosts(terminal, guide):
+def test_registering_with_the_agent(terminal):
+    guide = part_of("registering", terminal, only=AGENT_SECTIONS)
     add_network(terminal)
     terminal.write("/etc/rollcall/rollcalld.conf", "[registry]\nservices_dir =\nservices_address = 10.0.0.53")
     terminal.start_server()
@@ -204,11 +214,44 @@ def test_application_hosts(terminal, guide):
     terminal.run("rollcall register web 10.0.0.53 80 --source 'container web1 on app1' --ttl 0")
     terminal.run("rollcall register web 10.0.1.6 80 --ttl 0")  # on another host, so that a drain can proceed
     terminal.run("ln -s /bin/true /usr/local/bin/docker")
+    guide.run("sudo rollcall drain web web1")
+    terminal.run("rollcall register web 10.0.0.5 8080 --ttl 0")
+    serves(terminal, "web", "10.0.0.5 10.0.1.6")
     guide.finish()
+    serves(terminal, "web", "10.0.1.6")
 
 
 @pytest.mark.soak
-def test_applications(terminal, guide):
+def test_registering_under_a_new_name(terminal):
+    guide = part_of("registering", terminal, only=[RENAME_SECTION])
+    add_network(terminal)
+    terminal.write("/etc/rollcall/rollcalld.conf", "[registry]\nservices_dir =\nservices_address = 10.0.0.53")
+    terminal.start_server()
+    terminal.write("shared.conf", "[service cart]\nmin_instances = 1\n[service forgotten]\nmin_instances = 1")
+    terminal.run("rollcall config apply shared.conf && rollcall register forgotten 10.0.1.6 80 --id a --ttl 0")
+    terminal.write("/etc/rollcall/services.d/cart.json", guide.take("{"))
+    terminal.start("nc -lk 0.0.0.0 8081 & rollcall agent")
+    terminal.run("rollcall register alias basket.service.local 80 --ttl 0")
+    for name, port in ("cart", 8081), ("basket", 8081), ("alias", 80):
+        terminal.wait(f"dig @127.0.0.1 +short {name}.service.local SRV", f"0 1 {port} ...")
+
+    terminal.start(guide.take("sudo rollcall queries"))
+    terminal.wait("dig @127.0.0.1 cart.service.local && grep cart.service.local job")
+    terminal.stop()
+    terminal.run(r"vi() { sed -i '/^\[service cart]/,/^min_instances/d' $1; }")
+    guide.run("sudo rollcall config apply")
+    terminal.run("sed -i 's/{[^{]*cart[^}]*},//' /etc/rollcall/services.d/cart.json")
+    guide.finish()
+    serves(terminal, "basket", "10.0.0.53")
+    # This one vanishes later than cart, so an alert about cart would be there first.
+    terminal.run("rollcall deregister forgotten a")
+    terminal.wait("rollcall alerts || true", "... forgotten ...")
+    terminal.run("! { rollcall alerts || true; } | grep cart")
+
+
+@pytest.mark.soak
+def test_applications(terminal):
+    guide = part_of("applications", terminal, only=["Java", "Behind a web proxy"])
     Tool("javac")
     terminal.start_server()
     terminal.write("/etc/resolv.conf", "nameserver 127.0.0.1")
@@ -226,7 +269,8 @@ def test_applications(terminal, guide):
 
 
 @pytest.mark.extended
-def test_configuring_hosts(terminal, guide):
+def test_hosts(terminal):
+    guide = part_of("hosts", terminal, without=["Add hosts", "Check the result", "With a standalone server"])
     terminal.start_server()
     terminal.run("rollcall register web 10.0.0.5 80 --ttl 0")
     terminal.write("shared.conf", guide.take("[dns]"))
@@ -240,18 +284,20 @@ def test_configuring_hosts(terminal, guide):
 
 
 @pytest.mark.soak
-def test_databases(terminal, guide):
+def test_health_of_databases(terminal):
+    guide = part_of("health", terminal, only=[DATABASE_SECTION])
     add_network(terminal)
     terminal.start_server()
-    terminal.start(r"while :; do echo +PONG role:master | nc -l 10.0.0.31 6379; done")
+    terminal.start(r"while :; do echo +PONG role:master | nc -l 10.0.0.32 6379; done")
     terminal.start("nc -lk 10.0.0.41 9000")
     guide.finish()
     serves(terminal, "active.scheduler", "10.0.0.41")
-    serves(terminal, "primary.cache", "10.0.0.31")
+    serves(terminal, "primary.sessions", "10.0.0.32")
 
 
 @pytest.mark.extended
-def test_health_checks(terminal, guide):
+def test_health(terminal):
+    guide = part_of("health", terminal, without=[DATABASE_SECTION])
     terminal.write("/etc/rollcall/rollcalld.conf", "[registry]\nservices_address = 10.0.0.23")
     terminal.start_server()
     # Like the real program, this stand-in exits with 1 while the database starts, which must not count as a warning.
@@ -288,7 +334,8 @@ def test_cluster_layouts(terminal):
 
 
 @pytest.mark.soak
-def test_load_balancing(terminal, guide):
+def test_balancing(terminal):
+    guide = part_of("balancing", terminal, without=["Virtual addresses", *REGION_SECTIONS])
     add_programs(terminal, "haproxy")
     terminal.start_server()
     terminal.run("mkdir -p /etc/{haproxy,nginx,prometheus} /var/lib/knot")
@@ -316,7 +363,7 @@ def test_load_balancing(terminal, guide):
 
 
 @pytest.mark.extended
-def test_migrating_from_consul(terminal, guide):
+def test_consul(terminal, guide):
     """Consul and hcl2json are only stubs here. test_consul_migration.py follows the guide with the real ones."""
     add_network(terminal)
     terminal.write("/usr/local/bin/consul", '#!/bin/sh\n[ "$1" = acl ] && echo "SecretID: secret" || echo consul')
@@ -388,19 +435,21 @@ def test_operations(terminal):
 
 
 @pytest.mark.extended
-def test_querying_services(terminal, guide):
+def test_dns_names(terminal):
+    guide = part_of("dns", terminal, only=["Names"])
     terminal.start_server()
-    terminal.start(guide.take("sudo rollcall register --keep"))
-    terminal.wait("dig @127.0.0.1 +short SRV _etcd-server-ssl._tcp.peers.etcd.service.local", "... 2380 ...")
     for words in ("rollcall watch", "redis-cli", "curl"):
         terminal.start(guide.take(words))
         terminal.wait("rollcall register web 10.0.0.5 $((++port)) && grep 10.0.0.5 job")
         terminal.stop()
+    terminal.start(guide.take("sudo rollcall register --keep"))
+    terminal.wait("dig @127.0.0.1 +short SRV _etcd-server-ssl._tcp.peers.etcd.service.local", "... 2380 ...")
     guide.finish()
 
 
 @pytest.mark.soak
-def test_regions_and_failover(terminal, guide):
+def test_balancing_regions(terminal):
+    guide = part_of("balancing", terminal, only=REGION_SECTIONS)
     add_programs(terminal, "jq")
     regions = guide.take("[region eu]")
     terminal.write("/etc/rollcall/rollcalld.conf", regions)
@@ -417,7 +466,8 @@ def test_regions_and_failover(terminal, guide):
 
 
 @pytest.mark.soak
-def test_registering_services(terminal, guide):
+def test_registering(terminal):
+    guide = part_of("registering", terminal, without=[*AGENT_SECTIONS, RENAME_SECTION])
     add_programs(terminal, "etcd", "etcdctl")
     terminal.run("ip link add eth0 up type veth peer name peer && ip link set peer up")
     terminal.run("ip address add 192.168.1.20/24 dev eth0 && ip route add default via 192.168.1.1")
@@ -430,21 +480,17 @@ def test_registering_services(terminal, guide):
         serves(terminal, "web", "10.0.0.5")
         terminal.stop()
         serves(terminal, "web", "")
-    terminal.run("rollcall register web 10.0.0.5 8080 --ttl 0")
-    terminal.run("rollcall register web 10.0.0.6 8080 --ttl 0 --id other")
-    guide.run("sudo rollcall drain web")
-    serves(terminal, "web", "10.0.0.6")
-    terminal.run("rollcall deregister web other")
     terminal.start(guide.take("while"))
     serves(terminal, "user_service", "10.0.0.5")
     terminal.stop()
+    default_address = guide.take("default_address")
     terminal.write("/etc/rollcall/services.d/db.json", guide.take("{"))
     serves(terminal, "db", "10.0.0.20")
 
     # The development servers use the same ports.
     terminal.stop_server()
     terminal.start(guide.take("rollcalld --dev"))
-    terminal.wait("rollcall status server", f"... {guide.take('default_address')} ...")
+    terminal.wait("rollcall status server", f"... {default_address} ...")
     terminal.stop()
     start_etcd(terminal)
     for output in ("... 8080 a.web.service.local. ...", "... /svc/web/rollcall-10-0-0-5-8080 10.0.0.5:8080 ..."):
@@ -516,12 +562,14 @@ def test_backups(terminal, guide):
 
 
 @pytest.mark.extended
-def test_virtual_addresses(terminal, guide):
+def test_balancing_virtual_addresses(terminal):
+    guide = part_of("balancing", terminal, only=["Virtual addresses"])
     terminal.start_server()
     guide.finish()
 
 
-def test_zone_files(terminal, guide):
+def test_dns_zone_files(terminal):
+    guide = part_of("dns", terminal, only=["Zone files"])
     terminal.write("/etc/rollcall/db.service", guide.take("$TTL"))
     terminal.write("/etc/rollcall/db.192.168.1", "1 PTR router.example.")
     terminal.write("/etc/rollcall/rollcalld.conf", guide.take("[dns]"))
@@ -529,4 +577,18 @@ def test_zone_files(terminal, guide):
     terminal.run("rollcall register ingress 10.0.0.5 80 --ttl 0")
     serves(terminal, "shop.apps", "10.0.0.5 ingress.service.local.")
     terminal.run("dig @127.0.0.1 +short -x 192.168.1.1", "router.example.")
+    guide.finish()
+
+
+def test_dns_legacy_name(terminal):
+    guide = part_of("dns", terminal, only=["Keep a legacy program's host name"])
+    add_programs(terminal, "named")
+    terminal.start_server()
+    terminal.run("rollcall register db 10.0.0.20 5432 --ttl 0 && ip address add 127.0.0.2/8 dev lo")
+    terminal.write("/etc/corp.zone", "$TTL 1\n@ SOA ns root 1 60 60 60 1\n@ NS ns\nns A 127.0.0.2\n"
+                   f"{guide.take('; in the zone')}\n{guide.take('db01')}")
+    terminal.write("/etc/named.conf", SITE_DNS)
+    terminal.run("rollcall doctor --snippet bind >/etc/rollcall.bind")
+    terminal.start("named -g -c /etc/named.conf")
+    terminal.write("/etc/resolv.conf", "nameserver 127.0.0.2")
     guide.finish()

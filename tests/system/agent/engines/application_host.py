@@ -1,6 +1,6 @@
 """An application host with a container engine and `rollcall agent`, and a server on another host.
 
-The server has the default settings and requires tokens. The application host is set up as docs/application-hosts.md
+The server has the default settings and requires tokens. The application host is set up as docs/registering.md
 says: client.conf names the server and a scoped token, and resolv.conf names the server."""
 
 import contextlib

@@ -113,7 +113,7 @@ def test_a_client_without_fallback_loses_no_request(host, compose):
 
 
 def drain_before_stop(host, names):
-    """Follows docs/application-hosts.md. Podman reports a container's end only when it removes its interface, and a
+    """Follows docs/registering.md. Podman reports a container's end only when it removes its interface, and a
     connection to that address then hangs instead of being refused."""
     if host.engine != "podman":
         return
@@ -130,7 +130,7 @@ def scale_and_replace(host, compose, client, accepting_s):
                              "labels": {"rollcall.service": "web", "rollcall.port": "80"}})
     host.start_agent()
     compose("up -d")
-    if host.engine == "podman":  # as in docs/application-hosts.md
+    if host.engine == "podman":  # as in docs/registering.md
         bridge = host.shell("podman network inspect --format '{{.NetworkInterface}}' shop_default").strip()
         host.shell(f"ip link set {bridge} address 02:00:00:00:00:01")
     wait_until(lambda: request(host, client) == "")
@@ -146,7 +146,7 @@ def scale_and_replace(host, compose, client, accepting_s):
             drain_before_stop(host, sorted(replicas(host))[count:])
             compose(f"up -d --no-recreate --scale web={count}")
             settle(count)
-        for old in replicas(host):  # as in docs/application-hosts.md
+        for old in replicas(host):  # as in docs/registering.md
             compose("up -d --no-recreate --scale web=3")
             settle(3)
             drain_before_stop(host, [old])

@@ -73,7 +73,7 @@ LINES"""),
 
 def guide_block(start):
     """Returns the code block of the guide that begins with `start`, with this network's addresses."""
-    guide = Path(source_path("docs/existing-dns.md")).read_text(encoding="utf-8")
+    guide = Path(source_path("docs/dns.md")).read_text(encoding="utf-8")
     block = re.search(rf"\n\n( {{4}}{re.escape(start)}.*\n( {{4}}.*\n)*)", guide)[1]
     return textwrap.dedent(block).replace("10.0.0.", NETWORK)
 

@@ -1,4 +1,4 @@
-"""Follows docs/existing-dns.md with real resolvers, which validate under a signed parent zone."""
+"""Follows docs/dns.md with real resolvers, which validate under a signed parent zone."""
 
 import shlex
 import signal
