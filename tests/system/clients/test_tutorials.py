@@ -11,10 +11,12 @@ import pytest
 import hosts
 from guide import BootedTerminal, Guide, Terminal
 from resolver_site import ResolverSite
+from source_tree import source_path
 from systemd_host import BUILD
 from tools import Tool
 
 MOVING_TRAFFIC = ("Shift traffic to a canary", "Take a host out for maintenance", "Review overrides")
+WITHOUT_ROOT = "A lasting server without root, in a private prefix"
 MY_SERVER = "#!/bin/sh\nexec nc -lk 10.0.0.5 8080"
 AGENT_SECTIONS = ["Register packaged daemons", "Register containers", "Deploy without losing requests"]
 RENAME_SECTION = "Rename or retire a service"
@@ -57,8 +59,7 @@ def terminal(tmp_path):
 def guide(request, terminal):
     """The document that the test is named after."""
     name = request.node.name.removeprefix("test_").replace("_", "-")
-    if name not in ("readme", "upgrades"):  # The first becomes an ordinary user, and the second is for root.
-        terminal.require_sudo()
+    terminal.require_sudo()
     return Guide("README.md" if name == "readme" else f"docs/{name}.md", terminal)
 
 
@@ -102,19 +103,12 @@ def test_terminal_refuses_to_stop_the_host(terminal, command):
     terminal.run("true  # before a reboot")
 
 
-def see_a_failover(terminal, guide):
-    """Follows the README's first example as an ordinary user, in a directory with the programs of the build."""
-    (terminal.directory / "contrib").mkdir()
-    for program in "rollcalld", "rollcall", "contrib/demo":
-        shutil.copy(BUILD / program, terminal.directory / program)
-    terminal.become_ordinary_user()
-    guide.run("kill $server")
-    terminal.run("wait $server")
-
-
 def test_readme(terminal, guide):
-    terminal.use_default_client_settings()  # Otherwise the ordinary user would read this machine's client.conf.
-    see_a_failover(terminal, guide)
+    terminal.run(f"install -D -t contrib {source_path('contrib/demo.c')}")
+    terminal.start_server()
+    guide.take("sudo rollcall resolver enable")  # It needs systemd, which the next test has.
+    terminal.write("/etc/resolv.conf", "nameserver 127.0.0.1")
+    guide.finish()
 
 
 @pytest.mark.third_party
@@ -123,7 +117,9 @@ def test_readme_after_the_installation(server, tmp_path):
         site.start(server, tmp_path)
         terminal = site.enter_context(contextlib.closing(BootedTerminal(site.host)))
         guide = Guide("README.md", terminal)
-        see_a_failover(terminal, guide)
+        (terminal.directory / "contrib").mkdir()
+        shutil.copy(source_path("contrib/demo.c"), terminal.directory / "contrib")
+        terminal.become_ordinary_user()
 
         # The host has the files of the packages, and this is what their installation does.
         site.write(f"{site.host.etc}/rollcalld.conf", "")
@@ -319,7 +315,28 @@ def test_health(terminal):
 
 
 @pytest.mark.extended
-def test_installation(terminal, guide):
+def test_installation_without_root(terminal):
+    guide = Guide("docs/installation.md", terminal, only=[WITHOUT_ROOT])
+    terminal.use_default_client_settings()  # Otherwise the ordinary user would read this machine's client.conf.
+    terminal.run(f"install -D -t rollcall/sbin {BUILD}/rollcalld && install -D -t rollcall/bin {BUILD}/rollcall"
+                 " && chown -R nobody rollcall && rmdir /run/rollcall /var/lib/rollcall")
+    terminal.become_ordinary_user()
+    terminal.start("nc -lk 127.0.0.1 8080")
+    start = guide.take("~/rollcall/sbin/rollcalld")
+    terminal.run(start)
+    guide.finish()
+
+    terminal.run(f"{start} --replace")
+    terminal.run(r"pid=$(sed -n 's/.*event=ready.* pid=//p' rollcall/log | tail -n 1) && kill $pid")
+    terminal.wait("grep -c event=stopped rollcall/log", "2")
+    terminal.wait(start)
+    terminal.wait("dig @127.0.0.1 -p 5300 +short web.service.local", "127.0.0.1")
+    terminal.run("rollcall/bin/rollcall pick web", "127.0.0.1:8080")
+
+
+@pytest.mark.extended
+def test_installation(terminal):
+    guide = part_of("installation", terminal, without=[WITHOUT_ROOT, "Upgrade"])
     terminal.start_server()
     terminal.run("install -m 0640 /dev/null /etc/rollcall/service.internal.zone")
     guide.finish()
@@ -537,7 +554,8 @@ def test_security_tls(terminal):
 
 
 @pytest.mark.extended
-def test_upgrades(terminal, guide):
+def test_installation_upgrade(terminal):
+    guide = Guide("docs/installation.md", terminal, only=["Upgrade"])  # This section is for root.
     terminal.start_server()
     guide.finish()
     terminal.wait("cat rollcalld.log", "... event=upgrade_started ...")

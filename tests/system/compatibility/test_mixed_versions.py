@@ -1,4 +1,4 @@
-"""Nodes and clients of the previous release (tests/lib/old_release) work with today's; see docs/compatibility.md."""
+"""Nodes and clients of the previous release (tests/lib/old_release) work with today's; see docs/installation.md."""
 
 import contextlib
 import functools

@@ -1,4 +1,4 @@
-"""Upgraded servers return to the previous release with the commands of "Return to a backup" in docs/upgrades.md."""
+"""Upgraded servers return to the previous release with the commands that the guides give for it."""
 
 import json
 import re
@@ -12,7 +12,7 @@ from waiting import wait_until
 
 pytestmark = [pytest.mark.third_party, pytest.mark.seconds(300)]
 
-GUIDE = "docs/upgrades.md"
+GUIDES = ("docs/installation.md", "docs/cluster.md")
 BEFORE = """
 rollcall register db 10.0.0.5 5432 --id one --ttl 0 --weight 3 --tag blue
 rollcall register db 10.0.0.6 5432 --id spare --ttl 0; rollcall drain db spare
@@ -27,7 +27,7 @@ printf '[dns]\\nttl = 9s\\n' | rollcall config apply --force -
 
 
 def guide():
-    return Path(source_path(GUIDE)).read_text(encoding="utf-8")
+    return "".join(Path(source_path(path)).read_text(encoding="utf-8") for path in GUIDES)
 
 
 def blocks(heading):

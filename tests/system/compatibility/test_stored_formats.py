@@ -1,4 +1,4 @@
-"""Today's programs load what each supported release has stored; see docs/compatibility.md. record_samples.py made the
+"""Today's programs load what each supported release has stored; see docs/installation.md. record_samples.py made the
 samples, which are never changed."""
 
 import json

@@ -1,4 +1,4 @@
-"""Today's programs take over from those of the previous release, with what they have stored; see docs/upgrades.md.
+"""Today's programs take over from those of the previous release, with what they have stored; see docs/installation.md.
 test_drill.py judges the lookups meanwhile."""
 
 import json
