@@ -1,5 +1,5 @@
 # Benchmarks of queries, renewals and health checks, compared with other servers. Each target updates its sections of
-# tests/bench/RESULTS.md. See tests/bench/run --help for options.
+# bench.md in the build directory. See tests/bench/run --help for options.
 bench_tools = tests/bench/beside_etcd tests/bench/echo tests/bench/generator tests/bench/http_load tests/bench/load \
 	tests/bench/iterations.so tests/bench/sqlite_rate tests/bench/target tests/bench/usage
 if FULL_BUILD
@@ -32,16 +32,14 @@ bench_tests = tests/bench/smoke
 TESTS += $(bench_tests)
 endif
 EXTRA_DIST += \
-	tests/bench/RESULTS.md \
-	tests/bench/chart.svg \
-	tests/bench/failover.svg \
 	tests/bench/failover/Requester.java \
 	tests/bench/failover/requester.js \
 	tests/bench/instructions \
 	tests/bench/instructions.budget \
 	tests/bench/run
 
-bench_run = $(srcdir)/tests/bench/run --build $(abs_builddir) --results $(srcdir)/tests/bench/RESULTS.md
+bench_run = $(srcdir)/tests/bench/run --build $(abs_builddir) --results $(abs_builddir)/bench.md
+CLEANFILES += bench.md chart.svg failover.svg
 
 .PHONY: bench bench-checks bench-scale bench-store bench-cluster bench-registry
 bench: rollcalld rollcall $(bench_tools)
@@ -98,12 +96,10 @@ tests_bench_own_host_so_CFLAGS = -std=gnu11 $(RC_WARN) -fPIC
 tests_bench_own_host_so_LDFLAGS = -shared
 tests_bench_own_host_so_LDADD =
 
-# Requires root, and fails if a goal is not met. FLEET_FLAGS takes options of tests/bench/run. Only a run without any
-# updates the results.
+# Requires root, and fails if a goal is not met. FLEET_FLAGS takes options of tests/bench/run.
 .PHONY: bench-fleet
 bench-fleet: rollcalld rollcall-agent rollcall-cluster tests/bench/crowd tests/bench/own_host.so tests/bench/target
-	flags='$(FLEET_FLAGS)'; \
-	unshare --pid --mount-proc --fork --kill-child -- $(bench_run) fleet $${flags:+--results= $$flags}
+	unshare --pid --mount-proc --fork --kill-child -- $(bench_run) fleet $(FLEET_FLAGS)
 
 .PHONY: bench-paths
 bench-paths: rollcalld $(bench_tools)
@@ -116,8 +112,8 @@ tests_bench_iterations_so_CFLAGS = -std=gnu11 $(RC_WARN) -fPIC
 tests_bench_iterations_so_LDFLAGS = -shared
 tests_bench_iterations_so_LDADD =
 
-# Requires root. The report is build output, so RESULTS.md stays as it is. OPERATIONS_FLAGS takes options of
-# tests/bench/run.
+# Requires root. The report is long, so it has a file of its own. OPERATIONS_FLAGS takes options of tests/bench/run,
+# such as "--operation 'client: drain' --size 10000 --layout large --baseline ../old".
 CLEANFILES += operations.md
 .PHONY: bench-operations
 bench-operations: rollcalld rollcall tests/bench/iterations.so tests/bench/usage

@@ -2,7 +2,16 @@
 
 All servers share one core and receive load in turn. A slice is one short measurement, and a round has one slice per
 scenario and server, so background noise affects all servers alike. Ratios compare slices of the same round. The report
-shows the median over all rounds."""
+shows the median over all rounds.
+
+- The metric is CPU time, because queries per second also depend on the generator. On loopback, sending includes the
+  receiver's interrupt handling, so ratios are comparable, but absolute times do not transfer to other machines.
+- 128 queries from 8 ports are in flight. That fills batches, whereas 256 overflow the default receive buffers of
+  gdnsd and Knot DNS.
+- All names are queried once before the measurement. The other servers have the same records, rotation and one UDP
+  thread.
+- The scenario with concurrent changes compares only the worker's CPU time, since that of the control thread must
+  grow."""
 
 import contextlib
 import os

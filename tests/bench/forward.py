@@ -1,7 +1,9 @@
 """Measures CPU time per forwarded query, for cache misses and hits, compared with dnsmasq and Unbound. Also measures
 how a flood of queries for unreachable upstreams affects the latency of authoritative responses.
 
-The load generator also acts as the upstream. See answers.py for the method."""
+The load generator also acts as the upstream, because a third process would compete for a core and appear as server
+latency. dnsmasq and Unbound have Debian's defaults, with the same limit on in-flight queries as rollcalld and without
+validation. See answers.py for the method."""
 
 import contextlib
 import os

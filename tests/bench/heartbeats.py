@@ -1,5 +1,7 @@
 """Measures what idle agents cost a server, which is mostly their heartbeats and renewals. Requires root, because
-the agents run in another network namespace: one on a server's own host also asks for its service files."""
+the agents run in another network namespace: one on a server's own host also asks for its service files.
+
+The machine must be idle, because waking a sleeping core is most of that cost."""
 
 import contextlib
 import json

@@ -17,7 +17,6 @@ import tools  # noqa: E402
 
 SERVER_CORE, LOAD_CORE = 0, 1
 SETTLE_SECONDS = 2
-GENERATED = ("RESULTS.md", "chart.svg", "failover.svg")
 
 
 class Failure(Exception):
@@ -116,15 +115,15 @@ def cpu_model():
 
 
 def commit(source):
-    """Returns the commit ID, with "-dirty" if files other than the results are modified, or None outside git."""
+    """Returns the commit ID, with "-dirty" if files are modified, or None outside git."""
     try:
         done = subprocess.run(["git", "-C", source, "rev-parse", "--short=10", "HEAD"], capture_output=True, text=True,
                               check=True)
         changed = subprocess.run(["git", "-C", source, "status", "--porcelain", "--untracked-files=no"],
-                                 capture_output=True, text=True, check=True).stdout.splitlines()
+                                 capture_output=True, text=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError):
         return None
-    return done.stdout.strip() + ("-dirty" if any(not line.endswith(GENERATED) for line in changed) else "")
+    return done.stdout.strip() + ("-dirty" if changed else "")
 
 
 def describe(source):

@@ -1,4 +1,6 @@
-"""Follows a real Consul with [consul] import, and measures the idle cost, the connections and the delay of changes."""
+"""Follows a real Consul with [consul] import, and measures the idle cost, the connections and the delay of changes.
+
+Each change follows the previous one at once, so it waits for the whole pause between two listings of Consul."""
 
 import contextlib
 import http.client

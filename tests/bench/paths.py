@@ -3,7 +3,18 @@
 The speed of a shared machine changes within a fraction of a second. A round therefore alternates between the servers
 several times, in random order, and adds up the short slices of each. The servers restart for every round, so that
 their caches are empty and no result depends on the memory layout of one process. A second copy of rollcalld runs as one
-more peer, and its ratio to the first shows which differences are noise."""
+more peer, and its ratio to the first shows which differences are noise.
+
+- A slice ends when no thread of the server is runnable, so it includes work that follows the last response.
+- The service, tag and instance names belong to different services, so no query prepares the response to another.
+- At low load, the generator waits for each response and never catches up, so each query wakes the server once. The
+  baseline is then an echo server on libev, because a blocking receive would need a thread for each socket. Such a
+  query takes three system calls, against two in gdnsd, which blocks in recvmmsg.
+- The walk over uncached names does not wait for responses. A stall of the machine overflows any receive buffer, so
+  compare the losses with those of the echo server, whose buffer is as large as rollcalld's.
+- The cost of a REGISTER includes the following 100 ms, so that work started by a timer counts.
+- Consul and CoreDNS get one slice per round, because they cost ten times as much or more. They hold only the
+  services of the repeated queries. They get no TCP, because their DNS library closes a connection after 128 queries."""
 
 import contextlib
 import os
@@ -39,7 +50,7 @@ TAGGED = "after tag queries"
 
 
 class UntunedRollcalld(servers.Rollcalld):
-    """Runs without the huge pages that docs/capacity.md recommends, because they are not the default."""
+    """Runs without the huge pages that docs/performance.md recommends, because they are not the default."""
     environment = {}
 
 

@@ -1,7 +1,9 @@
 """Compares the cost of everything but authoritative queries with that in an earlier release; paths.py has those.
 
 Each round starts new servers and gives both releases the same load, in random order. The metric is the CPU time of all
-threads. The two servers with health checks run at the same time, because probes cannot be sent in slices."""
+threads. The two servers with health checks run at the same time, because probes cannot be sent in slices.
+
+There are 31 rounds, because with 11 a ratio can be off by 15 %."""
 
 import contextlib
 import json

@@ -1,15 +1,18 @@
-"""Formats result tables and updates RESULTS.md, which has one section per benchmark."""
+"""Formats result tables and updates the report, which has one section per benchmark."""
 
 import os
 import re
 import statistics
 
-HEAD = "# Benchmark results\n"
-# The first two sections are written by hand.
-ORDER = ("Summary", "Conditions of the comparison", "Reading the tables", "Query paths", "Answers", "Forwarding",
-         "Renewals", "Comparison with the previous release", "Checks", "Silent clients", "Scale", "Store", "Cluster",
-         "Large cluster", "Import and export", "Import from Consul", "Operations", "Agent", "Idle agents",
-         "Failover", "Virtual addresses", "Everyday events", "Fleet")
+HEAD = """# Benchmark results
+
+"4.95 (4.45 to 5.39)" is a median with its quartiles, unless its section says otherwise. "A x 10" is a response with ten
+A records. "echo" is a UDP echo server that sends packets of the same size, which is the lower bound for a name server.
+Latency percentiles from the project's own load generators have a resolution of 3 to 6 %.
+"""
+ORDER = ("Query paths", "Answers", "Forwarding", "Renewals", "Comparison with the previous release", "Checks",
+         "Silent clients", "Scale", "Store", "Cluster", "Large cluster", "Import and export", "Import from Consul",
+         "Operations", "Agent", "Idle agents", "Failover", "Virtual addresses", "Everyday events", "Fleet")
 
 
 def quartiles(values):

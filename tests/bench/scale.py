@@ -2,7 +2,10 @@
 
 The control thread and the write load share one core. The DNS worker and a low-priority query generator share the other,
 so latency reflects contention between the threads rather than CPU scheduling. The generator queries unchanging services
-at a fixed rate."""
+at a fixed rate.
+
+The generator spins under SCHED_IDLE, so the worker preempts it at once and the core never sleeps. On a virtual
+machine, waking a core can take milliseconds."""
 
 import contextlib
 import os

@@ -12,7 +12,7 @@ import names
 import tools
 
 READY_SECONDS = 30
-ENVIRONMENT = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}  # as docs/capacity.md recommends for large registries
+ENVIRONMENT = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}  # as docs/performance.md recommends for large registries
 
 
 def free_port():

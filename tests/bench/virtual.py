@@ -1,6 +1,9 @@
 """Measures virtual addresses: the failed requests of programs that keep an address, and the cost of one change among
-1,000 services. Requires root. It uses the LAN and the clients of the failover benchmark, and
-docs/design/benchmarks.md explains the method."""
+1,000 services. Requires root. It uses the LAN and the clients of the failover benchmark.
+
+Three hosts run the same client at the same time: against Consul, the plain name and the virtual name. When the
+instances are replaced, the old ones stop 5 s after their deregistration, and the measurement starts then. The cost
+of a change includes periodic work, such as saving the file."""
 
 import collections
 import contextlib

@@ -1,17 +1,17 @@
 # Long-running store and cluster tests. Example: `make soak SOAK="--only kills --kills 100"`. See tests/soak/run --help
 # for options. Without SOAK, the system tests that are marked `soak` run first; `make soak-system` runs only those.
 EXTRA_DIST += \
-	tests/soak/RESULTS.md \
 	tests/soak/drill \
 	tests/soak/run
 
+CLEANFILES += soak.md
 .PHONY: soak soak-system
 soak-system: rollcalld rollcall $(check_DATA)
 	$(srcdir)/tests/lib/old_release "$(OLD_RELEASE)"
 	ROLLCALL_TEST_OLD_RELEASE="$(OLD_RELEASE)" $(srcdir)/tests/system/run -m soak
 soak: rollcalld rollcall tests/lib/fakes/libfault_disk.so
 	test -n "$(SOAK)" || $(MAKE) $(AM_MAKEFLAGS) soak-system
-	$(srcdir)/tests/soak/run --build $(abs_builddir) --results $(srcdir)/tests/soak/RESULTS.md $(SOAK)
+	$(srcdir)/tests/soak/run --build $(abs_builddir) --results $(abs_builddir)/soak.md $(SOAK)
 
 # The recommended layout under ordinary life and faults, judged from the application's side. Example:
 # `make drill DRILL_SCHEDULES=1 DRILL_STEPS="deploy block_all_hosts" DRILL_BUILD=old-release/VERSION`.

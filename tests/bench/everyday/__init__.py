@@ -4,7 +4,21 @@
     model      backends and requests              summary    the verdict and the tables
     systems    rollcall and Consul
 
-docs/design/benchmarks.md explains the method."""
+Servers, agents, probes and DNS are real, with the layouts and default settings of the failover benchmark. Requests
+are simulated. They arrive at random, go to a random address from a DNS cache of 1 s, and are not retried. The limits
+of the cases are meant for runs of 120 s on an idle core.
+
+- Beyond its capacity, a backend answers 503, also to probes. In the cases of overload, its /healthz also fails while
+  it sheds requests.
+- Each system has its own LAN and backends, because its responses decide their load and thus their health. The seed
+  gives all systems the same events and requests. It does not fix the times of the probes, so runs with one seed
+  still differ.
+- All cases run at once, as services of 3, 4 and 10 instances, of which "most" are 2, 3 and 7. The report calls the
+  results unreliable if the backends' event loop lagged, a query was lost, or the probes came near the probe budget.
+- A reboot is a loss of power: the host's link goes down, and its agent is killed.
+- In a switchover, only the primary serves requests. rollcall has a tag check. Consul has none, so it checks the role
+  as the instance's health, and its standbys always answer 503, because it would serve those that answer 429. In the
+  case without a tag check, both systems have only the health check, which the standbys fail."""
 
 import os
 import resource

@@ -4,7 +4,27 @@
     systems    rollcall and Consul               watcher    the time in DNS
     clients    the client programs               summary    tables, goals and the chart
 
-docs/design/benchmarks.md explains the method."""
+Each event gets a new LAN, on which all systems check the same four backends, and all clients see the same event:
+
+    crash          The process is killed, and started again after 30 s.
+    hang           The process is stopped, so the kernel accepts connections but nothing responds.
+    dead host      The host's link goes down, which also cuts off its Consul agent and its node of the cluster.
+    planned stop   The instance is drained, or put into maintenance in Consul, and the process ends 5 s later.
+
+rollcall has default settings, standalone and as three nodes, of which the slowest counts. Consul has an agent on
+every backend host, so gossip detects a dead host. Apart from the check interval it has its defaults, which include a
+TTL of 0 and a check timeout of 10 s; a shorter one would detect a hang sooner. Its checks start as passing, because
+waiting for the first probe would fix the position of the event within the interval.
+
+Clients do not wait for earlier requests, because a blocked client would hide the failures of a hang. A request fails
+if it has no correct response within 2 s. curl and psql send one request per second, and the others two. After a dead
+host, curl reaches the next address close to that limit, so its row says little about DNS. Without EDNS, Consul
+returns three of the four addresses, so a client that resolves the name only once misses the failing backend in a
+quarter of the runs.
+
+A cell counts as worse than Consul's if rollcall's best run is worse than Consul's worst by more than one request or
+sampling period. With three runs and hundreds of cells, chance alone can list one. The benchmark needs about two
+thirds of a core; with less, requests time out for all systems alike."""
 
 import contextlib
 import os
@@ -78,7 +98,7 @@ def is_complete(plan):
 
 
 def run(args, directory, progress):
-    """Returns the report section. With a results file, a complete run also updates the chart."""
+    """Returns the report section. With a results file, a complete run also draws the chart."""
     reason = hosts.skip_reason()
     if reason:
         raise machine.Failure(reason)
@@ -90,5 +110,5 @@ def run(args, directory, progress):
     if args.results and is_complete(plan):
         summary.publish(plan, results, Path(args.results).parent)
     elif args.results:
-        progress.say("failover: the run is incomplete, so the chart stays as it is")
+        progress.say("failover: the run is incomplete, so it draws no chart")
     return summary.text(plan, results)

@@ -11,7 +11,6 @@ from .clients import CLIENTS, DIRECT
 from .systems import CLUSTER, CLUSTER_AGENT, CONSUL_INTERVALS, GRPC, HTTP, HTTPS, OURS, OURS_AGENT, TCP
 from .trial import ADD, CRASH, DEAD_HOST, HANG, NEVER, RETURN, STOP
 
-NOTE = "../../docs/design/benchmarks.md"  # relative to the results file
 END_S = 3  # A failure this close to the end of a trial shows only that the failures went on.
 EVENT_TITLES = {CRASH: "Crash", HANG: "Hang", DEAD_HOST: "Dead host", STOP: "Planned stop", ADD: "Added instance",
                 RETURN: "Return after a crash"}
@@ -174,8 +173,8 @@ def conditions(plan):
 
 
 def text(plan, results):
-    legend = ('Cells have the median and the range. '
-              f'The [design note]({NOTE}#failover-benchmark) explains the tables.')
+    legend = ('Cells have the median and the range. "6 / 2.9" means that 6 requests failed, and that the last of them '
+              'began 2.9 s after the event.')
     tables = [client_table(plan, results, event, with_range) for event in plan.events]
     return "\n\n".join([f"{conditions(plan)} {legend}", dns_table(plan, results), *tables, "### Goals",
                         goals(plan, results).text(), *verdict(plan, results)])

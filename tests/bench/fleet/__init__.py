@@ -6,7 +6,21 @@
     scenarios   the events and their goals
     throttle    CPU limits for the servers
 
-docs/design/benchmarks.md explains the method."""
+The agents have settled once each has a connection to a running server, and none opens another for 35 s. A power-on
+is complete once every agent has renewed its leases and DNS then stays right for 35 s. DNS alone would mislead,
+because the servers first answer from their snapshots. The observer pauses for 0.2 s between samples, so its times
+can be that much too long. The throttled cases limit each rollcalld, but not etcd, and need a writable CPU
+controller.
+
+The site differs from a real one in these ways:
+
+- All agents share one core, so they start four at a time, and run their checks only every five minutes. They still
+  report at every renewal. Beyond fs.inotify.max_user_instances, they notice a changed file only within 5 s.
+- The hosts run no local resolver, no `rollcall virtual` and no refresh timer, and have the same machine ID.
+- The agents do not verify the servers' certificates, and the etcd members use no TLS among themselves. The agents
+  offer only X25519, so that the results do not depend on openssl.cnf.
+- Above 3,000 hosts, a few processes run the code of all agents, and checks pass without a probe. Each row then
+  states how busy the agents' core was. Near 100 %, late heartbeats are the benchmark's fault, not the servers'."""
 
 import contextlib
 import copy

@@ -4,8 +4,23 @@
     steps      requests and their verification   summary    the targets and the report
     scenes     the states in which they run
 
-Everything runs in a network namespace that has only a loopback interface. docs/design/benchmarks.md explains the
-method."""
+Everything runs in a network namespace that has only a loopback interface.
+
+The run fails if a result is wrong or a row is missing, but not if it misses a target. The targets are half of
+Consul's CPU time at 10,000 instances, and the limits in summary.py on growth, the client's memory and the longest
+iteration.
+
+- A sample is one request to an idle server, and ends when no thread of that is runnable. It includes waking up with
+  cold CPU caches, so a trivial request costs far more than at saturation. Work that a timer starts later is missed.
+- The servers of all sizes run at once, on one core, and take turns. A row has up to 25 samples, but only one if that
+  takes over 0.4 s. A result within a fifth of its limit can therefore be noise.
+- A change precedes each read of the registry, so that none gets a cached response.
+- The longest iteration comes from a preloaded library, because the server's own metric is in elapsed time and cannot
+  be reset.
+- Both servers keep their data in memory. For an operation outside its API, Consul runs the nearest equivalent, such
+  as a snapshot for a backup. Its client needs tens of milliseconds to start, which decides the ratio of short
+  commands.
+- An operation that exceeds its time limit counts as the worst miss, and its larger sizes are skipped."""
 
 import contextlib
 import http.client

@@ -1,6 +1,11 @@
 """With balanced responses, the connections that backends accept follow the weights, whichever way a client resolves
-the name. `make check` runs a sample and `make soak` the rest. With -s, the tests print the results in the load
-balancing guide. ROLLCALL_SEED repeats the random address plans of an earlier run."""
+the name. `make check` runs a sample and `make soak` the rest. ROLLCALL_SEED repeats the random address plans of an
+earlier run. Java's own cache is disabled. Behind a cache, the sampling error is a few percentage points.
+
+To print the figures for docs/performance.md, run this as root in the build directory:
+
+    ../tests/system/run ../tests/system/clients/test_connection_shares.py -s -m 'soak or not soak'
+"""
 
 import contextlib
 import ipaddress

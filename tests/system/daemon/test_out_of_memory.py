@@ -1,4 +1,4 @@
-"""A server exits when memory runs out, and floods do not take it there. The limits are those of docs/capacity.md."""
+"""A server exits when memory runs out, and floods do not take it there. docs/performance.md has the limits."""
 
 import contextlib
 import json

@@ -34,7 +34,7 @@ def build_directory(tmp_path, wrapper=None):
 @pytest.mark.costly
 @pytest.mark.seconds(300)
 def test_all_parts(tmp_path):
-    results = tmp_path / "RESULTS.md"
+    results = tmp_path / "soak.md"
     parts = [word for part in ("kills", "faults", "power", "churn") for word in ("--only", part)]
     done = soak(build_directory(tmp_path / "build"), str(results), "--kills", "3", "--minutes", "0.05", *parts)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -48,7 +48,7 @@ def test_all_parts(tmp_path):
 
 @pytest.mark.seconds(300)
 def test_data_loss_is_detected(tmp_path):
-    results = tmp_path / "RESULTS.md"
+    results = tmp_path / "soak.md"
     build = build_directory(tmp_path / "build", '#!/bin/sh\nexec {server} "$@" -o store.type=memory\n')
     done = soak(build, str(results), "--only", "kills", "--kills", "2")
     assert done.returncode == 1
