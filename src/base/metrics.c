@@ -174,29 +174,34 @@ void metrics_emit(struct metric_sink *sink, const struct metric_table *table, co
     }
 }
 
-void metrics_write_info_man(const struct metric_table *const *tables, struct buf *out)
+/* Appends the list item of a row. `family` is the metric to which a name of the form "label=value" belongs. */
+static void write_man_item(const struct metric *row, const char *family, struct buf *out)
+{
+    buf_puts(out, ".It");
+    if (row->name != NULL && strchr(row->name, '=') != NULL)
+        buf_printf(out, " Ic %s{%s}", family, row->name);
+    else if (row->name != NULL)
+        buf_printf(out, " Ic %s%s", row->name, row->kind == METRIC_HISTOGRAM ? " Bq histogram" : "");
+    if (row->field != NULL)
+        buf_printf(out, " Pq Sy %s", row->field);
+    buf_printf(out, "\n%s\n", row->help);
+}
+
+void metrics_write_man(const struct metric_table *const *tables, struct buf *out)
 {
     for (size_t t = 0; tables[t] != NULL; t++) {
         const struct metric_table *table = tables[t];
         if (t == 0 || tables[t - 1]->section != table->section)
-            buf_printf(out, ".Ss INFO %s\n.Bl -tag -width Ds -compact\n", info_section_names[table->section]);
-        for (const struct metric *row = table->rows; row < table->rows + table->n_rows; row++)
-            if (row->field != NULL)
-                buf_printf(out, ".It Sy %s\n%s\n", row->field, row->help);
+            buf_printf(out, ".Ss Section %s\n.Bl -tag -width Ds -compact\n", info_section_names[table->section]);
+
+        const char *family = NULL;
+        for (const struct metric *row = table->rows; row < table->rows + table->n_rows; row++) {
+            if (row->name != NULL && strchr(row->name, '=') == NULL)
+                family = row->name;
+            write_man_item(row, family, out);
+        }
+
         if (tables[t + 1] == NULL || tables[t + 1]->section != table->section)
             buf_puts(out, ".El\n");
     }
-}
-
-void metrics_write_prometheus_man(const struct metric_table *const *tables, struct buf *out)
-{
-    buf_puts(out, ".Bl -tag -width Ds -compact\n");
-    for (; *tables != NULL; tables++) {
-        for (const struct metric *row = (*tables)->rows; row < (*tables)->rows + (*tables)->n_rows; row++)
-            if (row->name != NULL && strchr(row->name, '=') != NULL)
-                buf_printf(out, ".br\n.Li %s :\n%s\n", row->name, row->help);
-            else if (row->name != NULL)
-                buf_printf(out, ".It Ic %s Pq %s\n%s\n", row->name, type_name(row), row->help);
-    }
-    buf_puts(out, ".El\n");
 }

@@ -1,4 +1,4 @@
-/* Metric tables and their three renderings: the reply to INFO, the Prometheus text format, and the man pages.
+/* Metric tables and their three renderings: the reply to INFO, the Prometheus text format, and the man page.
  *
  * Each feature describes a struct of values with a table, and has a function that passes both to metrics_emit():
  *
@@ -96,9 +96,7 @@ void metric_field(struct metric_sink *sink, const char *key, const char *fmt, ..
 /* For metric.emit: writes a sample with labels given as name, value, ..., NULL. Does nothing for INFO. */
 void metric_sample(struct metric_sink *sink, uint64_t value, ...) __attribute__((sentinel));
 
-/* Appends the INFO fields of a NULL-terminated array of tables as mdoc lists, one per INFO section. */
-void metrics_write_info_man(const struct metric_table *const *tables, struct buf *out);
-/* Appends the Prometheus metrics of a NULL-terminated array of tables as one mdoc list. */
-void metrics_write_prometheus_man(const struct metric_table *const *tables, struct buf *out);
+/* Appends the metrics and INFO fields of a NULL-terminated array of tables as mdoc lists, one per INFO section. */
+void metrics_write_man(const struct metric_table *const *tables, struct buf *out);
 
 #endif

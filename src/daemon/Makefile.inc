@@ -54,5 +54,4 @@ src_daemon_docgen_LDADD = $(rollcalld_LDADD)
 documents: src/daemon/docgen$(EXEEXT)
 	src/daemon/docgen$(EXEEXT) $(srcdir)/man/rollcalld.conf.5 >man.tmp && mv man.tmp $(srcdir)/man/rollcalld.conf.5
 	src/daemon/docgen$(EXEEXT) $(srcdir)/man/rollcall-http.7 >man.tmp && mv man.tmp $(srcdir)/man/rollcall-http.7
-	src/daemon/docgen$(EXEEXT) $(srcdir)/man/rollcall-protocol.7 >man.tmp && mv man.tmp $(srcdir)/man/rollcall-protocol.7
 endif

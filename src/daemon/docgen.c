@@ -52,14 +52,9 @@ static const struct metric_table *const metric_tables[] = {&process_metrics,
                                                            &token_metrics,
                                                            NULL};
 
-static void write_info_fields(struct buf *out)
-{
-    metrics_write_info_man(metric_tables, out);
-}
-
 static void write_metrics(struct buf *out)
 {
-    metrics_write_prometheus_man(metric_tables, out);
+    metrics_write_man(metric_tables, out);
 }
 
 static void write_options(struct buf *out)
@@ -72,8 +67,7 @@ static const struct doc_block {
     void (*write)(struct buf *out);
 } blocks[] = {{".\\\" options begin", ".\\\" options end", write_options},
               {".\\\" paths begin", ".\\\" paths end", http_write_man},
-              {".\\\" metrics begin", ".\\\" metrics end", write_metrics},
-              {".\\\" info begin", ".\\\" info end", write_info_fields}};
+              {".\\\" metrics begin", ".\\\" metrics end", write_metrics}};
 
 /* Prints `text` to standard output. Returns an exit status: 0, or 1 after reporting an error. */
 static int write_text(struct buf *text)

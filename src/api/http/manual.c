@@ -5,13 +5,15 @@
 
 static void write_parameters(const struct http_route *r, struct buf *out)
 {
-    if (r->query == NULL && !r->can_wait)
+    if (r->can_wait)
+        buf_puts(out, "Blocking.\n");
+    if (r->query == NULL)
         return;
     buf_puts(out, ".br\nParameters:");
     char name[HTTP_WORD_SIZE];
     for (const char *names = r->query; http_take_word(&names, name);)
         buf_printf(out, "\n.Cm %s", name);
-    buf_puts(out, r->can_wait ? "\n.Cm index wait consistent stale\n" : "\n");
+    buf_putc(out, '\n');
 }
 
 void http_write_man(struct buf *out)

@@ -82,8 +82,7 @@ static const struct option options[] = {
              "present a certificate signed by one of these CAs. If it has an extended key usage, that must include "
              "clientAuth or anyExtendedKeyUsage."},
     {"http", "insecure", &option_yesno, AT(insecure), .value = "no",
-     .help = "Whether the HTTP server may listen on non-loopback addresses without access tokens. Any client that can "
-             "connect can then register and deregister any instance."},
+     .help = "The same as [registry] insecure, for HTTP."},
     {"http", "allowed_hosts", &option_domains, LIST_AT(names), .value = "",
      .help =
          "Additional domain names, including their subdomains, that are accepted in the HTTP Host header. IP "
@@ -99,8 +98,7 @@ static const struct option options[] = {
              "no, each server is one agent, as programs that share a Consul agent expect. The value auto means yes, "
              "except that the containers and virtual machines on a standalone server's own host share its agent."},
     {"http", "clients", &option_count, AT(clients), .value = "2000", .min = 1, .max = 1000000,
-     .help = "Maximum number of HTTP connections, plus one eighth for new clients. At the limit, the server closes "
-             "unauthenticated connections first, then those of the token that has the most."},
+     .help = "Maximum number of HTTP connections, which is enforced like [registry] clients."},
     {"http", "clients_per_address", &option_count, AT(clients_per_address), .value = "1000", .min = 1, .max = 1000000,
      .help = "Maximum number of HTTP connections without a token from one client address, counted separately for "
              "new, reading and writing connections. Lower it if untrusted clients have read access."},

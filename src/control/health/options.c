@@ -31,15 +31,14 @@ static const struct option options[] = {
     {"health", "flap_window", &option_duration, AT(flap_window_ms), .value = "5m", .min = 10 * SECOND, .max = DAY,
      .sharing = OPTION_SHARED,
      .help =
-         "Period over which an instance's health changes are counted for flap suppression. The count decays gradually, "
-         "by flap_changes per period. A period without suppression also halves the duration of the next suppression."},
+         "Period over which an instance's health changes are counted for flap suppression. A period without "
+         "suppression also halves the duration of the next suppression."},
     {"health", "flap_hold", &option_duration, AT(flap_suppress_ms), .value = "30s", .min = SECOND,
      .max = FLAP_SUPPRESS_MAX_MS, .sharing = OPTION_SHARED,
      .help = "Time for which a flapping instance is first excluded from DNS responses. It doubles with each further "
-             "suppression, up to 10 minutes. Afterwards, the health checks determine the instance's state again."},
+             "suppression, up to 10 minutes."},
     {"health", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES, .is_fixed = true,
-     .help = "PEM file with the CA certificates used to verify the targets of https and grpcs health checks. If no "
-             "file is set, the system trust store is used."},
+     .help = "PEM file with the CA certificates used to verify the targets of https and grpcs health checks."},
 };
 
 const struct config_section health_section = {"health", OPTIONS(options), .size = sizeof(struct config_health),

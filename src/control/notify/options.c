@@ -362,14 +362,12 @@ static const struct option options[] = {
      .help = "File whose first line is the key used to sign webhook requests with HMAC-SHA256, so that the receiver "
              "can verify the sender. For a robot of DingTalk or Feishu, it is the robot's signing secret."},
     {"notify", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES,
-     .help = "PEM file with the CA certificates used to verify the mail server or webhook. If no file is set, the "
-             "system trust store is used."},
+     .help = "PEM file with the CA certificates used to verify the mail server or webhook."},
     {"notify", "command", &option_path, AT(command), .value = "", .max = 4000,
      .help = "Absolute path of the notification program, followed by its arguments, separated by spaces. No shell is "
-             "used. For type = exec, the program receives the notification as JSON on standard input and its main "
-             "fields in environment variables. For type = mail, it is a sendmail-compatible program, such as "
-             "/usr/bin/msmtp, that is used instead of an SMTP server. Most sendmail programs need setuid or setgid "
-             "privileges, which [server] sandbox prevents."},
+             "used. For type = mail, it is a sendmail-compatible program, such as /usr/bin/msmtp, that is used "
+             "instead of an SMTP server. Most sendmail programs need setuid or setgid privileges, which [server] "
+             "sandbox prevents."},
     {"notify", "services", &option_services, LIST_AT(services), .value = "", .max = SERVICE_NAME_MAX,
      .sharing = OPTION_SHARED,
      .help = "Services whose alerts this notifier receives, by their names or their DNS names. "
@@ -390,10 +388,9 @@ static const struct option options[] = {
              "only to notifiers that received the original alert."},
     {"notify", "severity", &option_choice, AT(severity), .value = "info", .words = alert_severity_words,
      .sharing = OPTION_SHARED,
-     .help =
-         "Minimum severity of the alerts that this notifier receives. An alert is critical if a service has no healthy "
-         "instance or registrations fail. It is a warning if other instances or nodes compensate for the failure. A "
-         "recovery is sent to the notifiers that received the original alert, regardless of this option."},
+     .help = "Minimum severity of the alerts that this notifier receives. An alert is critical if a service has no "
+             "healthy instance or registrations fail. It is a warning if other instances or nodes compensate for the "
+             "failure."},
     {"notify", "group_wait", &option_duration, AT(group_ms), .value = "30s", .max = HOUR, .sharing = OPTION_SHARED,
      .help = "Time for which events are collected before they are sent as one notification. An alert that resolves "
              "within this time is not sent. 0 sends alerts immediately."},
@@ -415,8 +412,7 @@ const struct config_section notify_section = {
     .init = init,
     .finish = finish,
     .help = "Defines a notifier: a destination for alerts, reminders and recovery notifications. The type option "
-            "determines which other options apply. In a cluster, one node "
-            "sends the notifications. Run `rollcall notify test NAME` to send a test message."};
+            "determines which other options apply. See NOTIFICATIONS."};
 
 static uint64_t hash_texts(uint64_t hash, char *const *texts, size_t n)
 {

@@ -21,15 +21,13 @@ static const struct option_type option_import = {"URL", .set = import_set, .clea
 static const struct option options[] = {
     {"consul", "import", &option_import, AT(import), .value = "", .max = CONSUL_URL_MAX, .sharing = OPTION_SHARED,
      .help = "URL of a Consul agent whose instances are served together with the registered ones. Nothing is written "
-             "to Consul. Removing the option removes the imported instances. Set it on all nodes of a cluster. See "
-             "the section Import from Consul of rollcalld(8)."},
+             "to Consul. Set it on all nodes of a cluster. See the section Import from Consul of rollcalld(8)."},
     {"consul", "token_file", &option_path, AT(token_file), .value = "", .max = PATH_BYTES,
      .help = "File whose first line is a Consul ACL token that may read all nodes and services. The token is sent only "
              "to the import URL of this node's own configuration. If the shared settings name another, the import "
              "stalls."},
     {"consul", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES,
-     .help = "PEM file with the CA certificates used to verify Consul. If no file is set, the system trust store is "
-             "used."},
+     .help = "PEM file with the CA certificates used to verify Consul."},
 };
 
 const struct config_section consul_section = {"consul", OPTIONS(options), .size = sizeof(struct config_consul),

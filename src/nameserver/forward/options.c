@@ -242,14 +242,12 @@ static const struct option options[] = {
              "optional port (default 53), or the path of a file in resolv.conf(5) format. Such a file is watched for "
              "changes. This server's own addresses in it are skipped, and systemd-resolved is replaced by the servers "
              "that it uses. If a file is the only entry, this server's address in it stands for the name servers that "
-             "the host's network software has on record, or else for those that it replaced. Servers that later take "
-             "its place or precede it, such as a VPN's, are used until they are removed or forward back to this "
-             "server. "
-             "The value no disables forwarding, and such queries then receive REFUSED. The server "
-             "uses the default upstreams in order if they come from a file or if only some are public resolvers. "
-             "Otherwise it prefers the most responsive one. NXDOMAIN is final, so use a [forward DOMAIN] section for "
-             "names that only some upstreams can resolve. Upstreams given by address, except link-local ones, "
-             "also resolve the host names of instances. If there are none, /etc/resolv.conf is used for that."},
+             "it replaced; see rollcalld(8). The value no disables forwarding, and such queries then receive REFUSED. "
+             "The server uses the default upstreams in order if they come from a file or if only some are public "
+             "resolvers. Otherwise it prefers the most responsive one, but sends some queries to each. NXDOMAIN is "
+             "final, so use a [forward DOMAIN] section for names that only some upstreams can resolve. Upstreams "
+             "given by address, except link-local ones, also resolve the host names of instances. If there are none, "
+             "/etc/resolv.conf is used for that."},
     {"forward", "remote_domain", &option_domain, AT(remote_domain), .value = "",
      .help = "Domain that replaces DOMAIN in the queries forwarded by a [forward DOMAIN] section. For example, with "
              "remote_domain = service.local in [forward dc2.service.local], a query for web.dc2.service.local is sent "
@@ -260,16 +258,14 @@ static const struct option options[] = {
              "response. While none responds, the latest response is served with a TTL of 1s, for a day or for "
              "serve_stale. The first such section also names the hosts at private addresses that the default "
              "upstreams do not name. If those come from a file, and the host has no name server, the upstreams of "
-             "these sections replace them. The command rollcall resolver uses this "
-             "option for the servers' domains. Not allowed in the unnamed [forward] section."},
+             "these sections replace them. Not allowed in the unnamed [forward] section."},
     {"forward", "allow", &option_clients, AT(allow), .value = "local",
      .help =
          "Client networks that may use forwarding. Other clients receive REFUSED for external names, because an open "
          "resolver can be abused for attacks. The keyword local means this host and its directly connected networks."},
     {"forward", "timeout", &option_duration, AT(timeout_ms), .value = "7s", .min = 100 * MS, .max = 60 * SECOND,
-     .help = "Total time allowed for a forwarded query, including all retries. "
-             "After this time the client receives SERVFAIL. If the upstreams are used in order, the first gets up to "
-             "three quarters of it, which by default outlasts the 5 seconds that glibc gives a name server."},
+     .help = "Total time allowed for a forwarded query, including all retries. After this time the client receives "
+             "SERVFAIL."},
     {"forward", "tries", &option_count, AT(tries), .value = "4", .min = 1, .max = 8,
      .help = "Maximum number of attempts for a forwarded query within the timeout. Each retry goes to the next "
              "upstream, returning to the first after the last. If the upstreams are used in order, an attempt sends "

@@ -72,25 +72,23 @@ static void man_option(struct buf *out, const struct option *row)
     buf_printf(out, ".It Ic %s No = Ar %s\n", row->key, row->type->name);
     man_text(out, row->help);
 
-    if (bounds[0] != '\0' || row->value != NULL || row->sharing != OPTION_LOCAL)
+    if (bounds[0] != '\0' || !cstr_is_empty(row->value) || row->is_fixed || row->sharing != OPTION_LOCAL)
         buf_puts(out, ".br\n");
     if (bounds[0] != '\0' && strcmp(bounds, row->type->name) != 0)
         man_property(out, row->words != NULL ? "Values" : "Range", bounds);
     if (!cstr_is_empty(row->value))
         man_property(out, "Default", row->value);
-    else if (row->value != NULL)
-        buf_puts(out, "Default: empty.\n");
     if (row->dev_value != NULL)
         buf_printf(out, "With\n.Fl -dev :\n%s.\n", row->dev_value[0] != '\0' ? row->dev_value : "empty");
 
     if (row->is_fixed)
-        buf_puts(out, "Changing this option requires a restart.\n");
+        buf_puts(out, "Needs a restart.\n");
     if (row->sharing == OPTION_SHARED)
-        buf_puts(out, "Can be shared.\n");
+        buf_puts(out, "Shareable.\n");
     else if (row->sharing == OPTION_SHARED_SECRET)
-        buf_puts(out, "Can be shared, as a secret.\n");
+        buf_puts(out, "Shareable as a secret.\n");
     else if (row->sharing == OPTION_SHARED_CONTENT)
-        buf_puts(out, "The contents of the file can be shared, as a secret.\n");
+        buf_puts(out, "The contents are shareable as a secret.\n");
 }
 
 static void man_section(struct buf *out, const struct config_section *s)

@@ -69,10 +69,9 @@ static const struct option server_options[] = {
      .help = "Number of threads that answer DNS queries. 0 starts one thread for each CPU listed in cpu_affinity or, "
              "without that list, for each CPU available to the process."},
     {"server", "cpu_affinity", &option_cpus, .value = "no", .is_fixed = true,
-     .help = "CPUs to which the DNS worker threads are pinned in order, as numbers and ranges such as 0,2-5. With "
-             "workers = 0, one worker starts per listed CPU. The kernel prefers the worker on the CPU that received a "
-             "datagram, so assign the network card's receive queues to the same CPUs. Other threads are not pinned. "
-             "The value no disables pinning."},
+     .help = "CPUs to which the DNS worker threads are pinned in order, as numbers and ranges such as 0,2-5. The "
+             "kernel prefers the worker on the CPU that received a datagram, so assign the network card's receive "
+             "queues to the same CPUs. Other threads are not pinned. The value no disables pinning."},
     {"server", "user", &option_text, AT(server.user), .value = "", .max = 31, .is_fixed = true,
      .help = "User account to which the server switches after opening its sockets. If empty, a server started as root "
              "switches to the user rollcall. It remains root and logs a warning if that user does not exist or a "
@@ -81,8 +80,9 @@ static const struct option server_options[] = {
     {"server", "sandbox", &option_choice, AT(server.sandbox), .value = "yes", .words = sandbox_words, .is_fixed = true,
      .help = "Whether the server drops its capabilities and restricts its system calls with seccomp after opening its "
              "sockets. With yes, a forbidden system call fails and the kernel logs it. With strict, the server logs "
-             "the call and exits. The value no disables the sandbox. Check scripts have fewer restrictions, but cannot "
-             "gain privileges through sudo or other setuid programs."},
+             "the call and exits. The value no disables the sandbox. Check scripts have fewer restrictions, but "
+             "cannot gain privileges through sudo or other setuid programs, and programs for another architecture are "
+             "killed."},
     {"server", "state_dir", &option_path, AT(server.state_dir), .value = CONFIG_STATE_DIR, .max = PATH_BYTES,
      .is_fixed = true, .help = "Directory for persistent data, such as the SQLite database."},
     {"server", "log", &option_choice, AT(server.log), .value = "stderr", .words = log_words, .is_fixed = true,
@@ -101,24 +101,24 @@ const struct config_section server_section = {
 
 static const struct option access_options[] = {
     {"access", "closed", &option_yesno, AT(access.is_closed), .value = "no",
-     .help = "Whether clients need a token even while the server has none. Otherwise, the option local applies "
-             "until rollcall token create has stored the first token, or a token file, a password or anonymous rights "
-             "are configured. Only root and the server's user can create the first token, on a Unix socket."},
+     .help = "Whether clients need a token even while the server has none. Otherwise, the option local applies until "
+             "rollcall token create has stored the first token, or a token file, a password or anonymous rights are "
+             "configured."},
     {"access", "tokens", &option_path, AT(access.tokens), .value = "", .max = PATH_BYTES,
      .help = "File with one line NAME TOKEN RIGHTS per token, as written by rollcall token create --file. These "
-             "tokens are valid on this server, in addition to the stored ones. A reload applies changes to open "
-             "connections too. Comments start with # or a semicolon, but TOKEN may begin with a semicolon."},
+             "tokens are valid on this server, in addition to the stored ones. Comments start with # or a semicolon, "
+             "but TOKEN may begin with a semicolon."},
     {"access", "anonymous", &option_rights, AT(access.anonymous), .value = "", .max = PATH_BYTES,
      .sharing = OPTION_SHARED,
-     .help = "Rights of clients without a token: read=SERVICES, write=SERVICES or admin, separated by spaces. SERVICES "
-             "is a comma-separated list of names, or of prefixes followed by an asterisk. These clients share one "
-             "storage_quota=SIZE and one rate_quota=SIZE, which can be added as for a token."},
+     .help = "Rights of clients without a token: read=SERVICES, write=SERVICES or admin, separated by spaces; see "
+             "TOKENS in rollcall-http(7). These clients share one storage_quota=SIZE and one rate_quota=SIZE, which "
+             "can be added as for a token."},
     {"access", "local", &option_rights, AT(access.local), .value = "read=*", .dev_value = "write=*", .max = PATH_BYTES,
-     .help = "Rights of this host's users on a server without tokens, such as read=* write=web. Root, the server's "
-             "user and, on a Unix socket, the group rollcall have all rights. The option has no effect on an interface "
-             "with insecure = yes, on clients that [http] tls_client_ca admits, or once clients need a token. "
-             "All other users of this host share one storage_quota=SIZE and one rate_quota=SIZE, even on such an "
-             "interface. These have the defaults of a token, 96m and 100k, and can be added here."},
+     .help = "Rights of this host's users on a server without tokens, such as read=* write=web. Operators have all "
+             "rights; see rollcall-protocol(7). The option has no effect on an interface with insecure = yes, on "
+             "clients that [http] tls_client_ca admits, or once clients need a token. All other users of this host "
+             "share one storage_quota=SIZE and one rate_quota=SIZE, even on such an interface. These can be added as "
+             "for a token."},
 };
 
 const struct config_section access_section = {
@@ -174,19 +174,19 @@ static const struct option registry_options[] = {
              "protocol and on HTTP. See [access] tokens."},
     {"registry", "tls_cert", &option_path, AT(registry.tls_cert), .value = "", .max = PATH_BYTES,
      .help = "PEM file with the server certificate and its intermediate certificates. It enables TLS on the listen "
-             "addresses. In a cluster, it must contain the node's IP address. A reload reads the TLS files again."},
+             "addresses. In a cluster, it must contain the node's IP address."},
     {"registry", "tls_key", &option_path, AT(registry.tls_key), .value = "", .max = PATH_BYTES,
      .help = "PEM file with the private key for tls_cert. The server's user must be able to read it."},
     {"registry", "tls_ca", &option_path, AT(registry.tls_ca), .value = "", .max = PATH_BYTES,
-     .help = "PEM file with the CA certificates used to verify other nodes. If empty, the system trust store is used."},
+     .help = "PEM file with the CA certificates used to verify other nodes."},
     {"registry", "tls_mode", &option_choice, AT(registry.tls_mode), .value = "require", .words = tls_mode_words,
      .help = "How the server uses TLS if tls_cert is set. With require, it accepts cleartext only on Unix sockets. "
              "With prefer, it also accepts cleartext over TCP. With allow, it also connects to other nodes in "
-             "cleartext. To move a running cluster to TLS, reload all nodes with allow, then prefer, then require."},
+             "cleartext."},
     {"registry", "services_dir", &option_path, AT(registry.services_dir), .value = "/etc/rollcall/services.d",
      .dev_value = "", .max = PATH_BYTES,
-     .help = "Directory of service definition files (*.json), described in rollcall-services(5). The server watches "
-             "the directory and applies changes automatically. The directory does not have to exist."},
+     .help = "Directory of service definition files (*.json), described in rollcall-services(5). The directory does "
+             "not have to exist."},
     {"registry", "services_address", &option_address, AT(registry.services_address), .value = "", .max = 253,
      .help =
          "This host's default address, for instances in service files and for clients on this host that register "
@@ -264,9 +264,9 @@ static int script_finish(const struct ini_section *s, struct config *c, struct e
 
 static const struct option script_options[] = {
     {"script", "command", &option_path, SCRIPT_AT(command), .max = 4000,
-     .help = "Absolute path of the check program, followed by its arguments, separated by spaces. No shell is used, so "
-             "quotes, variables and redirections are not interpreted. Environment variables such as ROLLCALL_ADDRESS "
-             "and ROLLCALL_PORT identify the instance to check."},
+     .help = "Absolute path of the check program, followed by its arguments, separated by spaces. No shell is used, "
+             "so quotes, variables and redirections are not interpreted. See rollcall-health(7) for its environment "
+             "and exit status."},
     {"script", "user", &option_text, SCRIPT_AT(user), .value = "", .max = 31,
      .help = "User account that runs the script. If empty, the script runs as the server's user. If [server] user is "
              "set, the two must match, because the server cannot switch users after dropping root privileges."},
@@ -284,6 +284,6 @@ const struct config_section script_section = {
     .init = script_init,
     .finish = script_finish,
     .help = "Defines the command run by the health check script:NAME. Health checks can run only commands defined in "
-            "the configuration; clients cannot supply their own. The first line of a script's output is reported as "
-            "the check's output. A script that writes more than 1 MiB is killed, and the check fails.",
+            "the configuration; clients cannot supply their own. A script that writes more than 1 MiB is killed, and "
+            "the check fails.",
 };

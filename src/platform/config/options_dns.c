@@ -127,17 +127,17 @@ static const struct option dns_options[] = {
     {"dns", "listen", &option_listen, LIST_AT(dns.listen, dns.n_listen), .value = "127.0.0.1:53",
      .dev_value = "127.0.0.1:5300", .is_fixed = true,
      .help = "Addresses on which the server accepts DNS queries over UDP and TCP, as address:port or [v6]:port. Use "
-             "0.0.0.0:53 and [::]:53 to listen on all interfaces. An address that this host does not have, here or in "
-             "another listen option, causes a warning and is served as soon as it appears."},
+             "0.0.0.0:53 and [::]:53 to listen on all interfaces; only the latter serves IPv6 link-local addresses. "
+             "An address that this host does not have, here or in another listen option, causes a warning and is "
+             "served as soon as it appears."},
     {"dns", "domain", &option_domains, LIST_AT(dns.domains, dns.n_domains), .value = "service.local",
      .sharing = OPTION_SHARED,
      .help = "Domains for which the server is authoritative. Every registered service appears in each of them. The "
              "domains must not be nested, and each is limited to 120 bytes."},
     {"dns", "zone_file", &option_files, AT(dns.zone_files), .value = "",
      .help = "Zone files with static records, one for each entry of the domain option and in the same order. Leave an "
-             "entry empty for a domain without a file. The files are read again on reload. An RRset that does not fit "
-             "in a 64 KiB message is rejected. For clients that may use forwarding, the server follows external CNAME "
-             "targets and delegations."},
+             "entry empty for a domain without a file. An RRset that does not fit in a 64 KiB message is rejected. "
+             "For clients that may use forwarding, the server follows external CNAME targets and delegations."},
     {"dns", "ns_address", &option_addresses, .value = "",
      .help = "Addresses returned for ns.DOMAIN, the name server of each domain, unless the zone file defines that "
              "name. If empty, a standalone server returns its own addresses, and every node of a cluster those of the "
@@ -166,8 +166,8 @@ static const struct option dns_options[] = {
              "the lowest priority value that keep connections in line with the weights, even if the client sorts them "
              "or a cache shuffles them; proxies and gRPC then need the name all.NAME. With auto, it has every address "
              "of the lowest priority value, or over UDP as many as fit, but is balanced if those instances have "
-             "unequal weights. Weights in Consul's format do not cause that. The values all and one ignore priorities, "
-             "and all sets TC if the addresses do not fit. The command rollcall set overrides this option."},
+             "unequal weights. Weights in Consul's format do not cause that. The values all and one ignore "
+             "priorities, and all sets TC if the addresses do not fit."},
     {"dns", "order", &option_choice, AT(dns.policy.order), .value = "rotate", .words = order_words,
      .sharing = OPTION_SHARED,
      .help = "Order of the instances in a response, for load balancing: rotate (weighted round robin), random "
@@ -175,23 +175,22 @@ static const struct option dns_options[] = {
     {"dns", "on_empty", &option_choice, AT(dns.policy.on_empty), .value = "nodata", .words = on_empty_words,
      .sharing = OPTION_SHARED,
      .help = "Response for a service that serves no instance: nodata (NOERROR without records), nxdomain, or all "
-             "(every instance that is not drained, lost or waiting for its port under `rollcall run`, "
-             "regardless of its health). "
-             "While a service or tag has instances, nxdomain applies only to its SRV aliases and named ports, because "
-             "its peers name exists below it. "
-             "Clusters listed in the failover option are tried first."},
+             "(every instance that is not drained, lost or waiting for its port under `rollcall run`, regardless of "
+             "its health). While a service or tag has instances, nxdomain applies only to its SRV aliases and named "
+             "ports, because its peers name exists below it."},
     {"dns", "failover", &option_clusters, AT(dns.failover), .value = "", .sharing = OPTION_SHARED,
      .help = "Domains of other clusters to query, in order, when a service has no healthy instance in any region of "
-             "this cluster, for example dc2.service.local, dc3.service.local. Each domain needs a [forward DOMAIN] "
-             "section. The client receives the first response that contains an instance, with its TTL capped at the "
-             "ttl option. When set in [dns], failover also covers services that are unknown to this cluster. It "
-             "applies only to DNS, not to the PICK command or the HTTP API. If empty, failover is disabled."},
+             "this cluster, for example dc2.service.local. List a cluster with on_empty = all last, because it always "
+             "returns instances. Each domain needs a [forward DOMAIN] section. The client receives the first response "
+             "that contains an instance, with its TTL capped at the ttl option. When set in [dns], failover also "
+             "covers services that are unknown to this cluster. It applies only to DNS, not to the PICK command or "
+             "the HTTP API."},
     {"dns", "protect_threshold", &option_removed, .sharing = OPTION_SHARED, .help = protection_replacement},
     {"dns", "protect_time", &option_removed, .sharing = OPTION_SHARED, .help = protection_replacement},
     {"dns", "ra", &option_choice, AT(dns.ra), .value = "auto", .words = ra_words,
      .help = "When to set the RA (recursion available) flag in responses. With auto, it is set for clients that may "
-             "use forwarding. With always, it is set for all clients, "
-             "which helps stub resolvers that reject responses without it."},
+             "use forwarding. With always, it is set for all clients, which helps stub resolvers that reject "
+             "responses without it, and lets dnsmasq cache them."},
     {"dns", "allow", &option_networks, LIST_AT(dns.allow, dns.n_allow), .value = "",
      .help = "Client networks that may send DNS queries. Other clients receive REFUSED. If empty, "
              "all clients are allowed."},
@@ -231,13 +230,11 @@ static const struct option dns_options[] = {
              "generates its own secret and rotates it daily."},
     {"dns", "region", &option_region, AT(dns.region), .value = "", .max = REGION_NAME_MAX,
      .help = "Region of this server, which must match a [region NAME] section. It is the default region for clients "
-             "outside all configured subnets, and for instances outside them that register with this server without a "
-             "region. If empty, such clients receive instances from all regions."},
+             "outside all configured subnets. If empty, such clients receive instances from all regions."},
     {"dns", "region_threshold", &option_count16, AT(dns.region_threshold), .value = "70", .min = 1, .max = 100,
      .sharing = OPTION_SHARED,
-     .help = "Percentage of a service's instances in a region, by weight, that must be healthy for the region to serve "
-             "all of its own clients. Below this threshold, a growing share of the clients receives instances from "
-             "other regions (spillover), so that the remaining instances are not overloaded."},
+     .help = "Percentage of a service's instances in a region, by weight, that must be healthy for the region to "
+             "serve all of its own clients. See Regions in rollcalld(8)."},
     {"dns", "client_subnet_from", &option_clients, AT(dns.client_subnet_from), .value = "",
      .help = "Resolvers whose EDNS Client Subnet option is trusted. For their queries, that subnet determines the "
              "client's region instead of the source address. The keyword local means this host and its directly "
@@ -245,10 +242,8 @@ static const struct option dns_options[] = {
              "from any resolver."},
 };
 
-const struct config_section dns_section = {
-    "dns", OPTIONS(dns_options), .finish = dns_finish,
-    .help = "Settings of the authoritative DNS server. The options ttl, max_answers, answer, order, on_empty and "
-            "failover are defaults that a [service NAME] section can override."};
+const struct config_section dns_section = {"dns", OPTIONS(dns_options), .finish = dns_finish,
+                                           .help = "Settings of the authoritative DNS server."};
 
 /* Adds a [service NAME] section to c->services, with the defaults from [dns], before its options are parsed. */
 static int service_init(const struct ini_section *s, struct config *c, struct err *e)
@@ -289,20 +284,17 @@ static int service_finish(const struct ini_section *s, struct config *c, struct 
 
 static const struct option service_options[] = {
     {"service", "ttl", &option_seconds, SERVICE_AT(policy.ttl_s), .min = SECOND, .max = DAY, .sharing = OPTION_SHARED,
-     .help = "TTL of this service's DNS records. Overrides [dns] ttl."},
+     .help = "Overrides [dns] ttl."},
     {"service", "max_answers", &option_count16, SERVICE_AT(policy.max_answers), .max = 4096, .sharing = OPTION_SHARED,
-     .help = "Maximum number of addresses in a response for this service. Overrides [dns] max_answers."},
+     .help = "Overrides [dns] max_answers."},
     {"service", "answer", &option_choice, SERVICE_AT(policy.answer), .words = answer_mode_names,
-     .sharing = OPTION_SHARED,
-     .help = "Which of this service's addresses an A or AAAA response contains. "
-             "Overrides [dns] answer."},
+     .sharing = OPTION_SHARED, .help = "Overrides [dns] answer."},
     {"service", "order", &option_choice, SERVICE_AT(policy.order), .words = order_words, .sharing = OPTION_SHARED,
-     .help = "Order of this service's instances in a response, for load balancing. Overrides [dns] order."},
+     .help = "Overrides [dns] order."},
     {"service", "on_empty", &option_choice, SERVICE_AT(policy.on_empty), .words = on_empty_words,
-     .sharing = OPTION_SHARED, .help = "Response when this service serves no instance. Overrides [dns] on_empty."},
+     .sharing = OPTION_SHARED, .help = "Overrides [dns] on_empty."},
     {"service", "failover", &option_clusters, SERVICE_AT(failover), .sharing = OPTION_SHARED,
-     .help = "Domains of other clusters to query when this service has no healthy instance. An empty value disables "
-             "failover for this service. Overrides [dns] failover."},
+     .help = "An empty value disables failover for this service. Overrides [dns] failover."},
     {"service", "protect_threshold", &option_removed, .sharing = OPTION_SHARED, .help = protection_replacement},
     {"service", "protect_time", &option_removed, .sharing = OPTION_SHARED, .help = protection_replacement},
     {"service", "min_instances", &option_count16, SERVICE_AT(policy.min_instances), .max = 65535, .is_addition = true,
@@ -311,15 +303,14 @@ static const struct option service_options[] = {
              "or if none has ever registered. It does not affect DNS responses. By default, there is no minimum."},
     {"service", "check", &option_check, SERVICE_AT(check), .sharing = OPTION_SHARED,
      .help = "Default health check for instances of this service that are registered without one. For the syntax, see "
-             "the REGISTER command in rollcall-protocol(7)."},
+             "rollcall-health(7)."},
     {"service", "virtual", &option_virtual, SERVICE_AT(virtuals),
      .count_offset = offsetof(struct config_service, n_virtuals), .is_addition = true, .sharing = OPTION_SHARED,
      .help =
-         "Fixed TCP addresses of this service, each as ADDRESS:PORT, which virtual.NAME.DOMAIN returns whatever "
-         "the service's health. An entry TAG=ADDRESS:PORT belongs to virtual.TAG.NAME.DOMAIN. They work on hosts "
-         "that run rollcall-virtual.service; see VIRTUAL ADDRESSES in rollcall(1). A name can have two IPv4 and two "
-         "IPv6 addresses, all with one port. Each address must be unique and belong to no real host, as in "
-         "198.18.0.0/15. The name takes precedence over a tag or an instance that is called virtual."},
+         "Fixed TCP addresses of this service, each as ADDRESS:PORT, which virtual.NAME.DOMAIN returns whatever the "
+         "service's health. An entry TAG=ADDRESS:PORT belongs to virtual.TAG.NAME.DOMAIN. See VIRTUAL ADDRESSES in "
+         "rollcall(1). A name can have two IPv4 and two IPv6 addresses, all with one port. Each address must be "
+         "unique and belong to no real host, as in 198.18.0.0/15."},
 };
 
 const struct config_section service_section = {"service",
@@ -390,8 +381,8 @@ const struct config_section region_section = {
     .folds_name = true,
     .init = region_init,
     .finish = region_finish,
-    .help = "Defines a region, such as a data center or cloud availability zone. Clients receive instances from their "
-            "own region, and from other regions when too few local instances are healthy. An instance belongs to the "
-            "first of these that applies: the region in its registration, the region whose subnets contain its "
-            "address, or the region of the server with which it registered ([dns] region). An instance without a "
-            "region is served in all regions. All nodes of a cluster need the same region sections, so share them."};
+    .help = "Defines a region, such as a data center or cloud availability zone. See Regions in rollcalld(8). An "
+            "instance belongs to the first of these that applies: the region in its registration, the region whose "
+            "subnets contain its address, or the region of the server with which it registered ([dns] region). An "
+            "instance without a region is served in all regions. All nodes of a cluster need the same region "
+            "sections, so share them."};

@@ -140,11 +140,11 @@ static const struct option options[] = {
      .sharing = OPTION_SHARED,
      .help = "Maximum time since this node last confirmed that its copy of the registry matches etcd. Beyond it, the "
              "node rejects writes and lease renewals and suspends lease expiry, and clients should retry on another "
-             "node. DNS queries are still answered. Must not exceed half of the session option. A lease that is not "
-             "renewed expires later by the largest value of any node."},
+             "node. Must not exceed half of the session option. A lease that is not renewed expires later by the "
+             "largest value of any node."},
     {"etcd", "stale_after", &option_duration, AT(stale_ms), .value = "10s", .max = DAY, .sharing = OPTION_SHARED,
      .help = "Time without synchronization with etcd after which this node adds the Extended DNS Error \"Stale "
-             "Answer\" to its responses. Queries are still answered. 0 disables the marking."},
+             "Answer\" to its responses. 0 disables the marking."},
     {"etcd", "node_grace", &option_duration, AT(node_grace_ms), .value = "15s", .min = 2000, .max = DAY,
      .sharing = OPTION_SHARED,
      .help = "Time for which a node must be without an etcd session and unreachable for its peers before its "
@@ -154,7 +154,7 @@ static const struct option options[] = {
     {"etcd", "snapshot_max_age", &option_duration, AT(snapshot_max_age_ms), .value = "1d", .dev_value = "0",
      .max = 30 * DAY, .is_fixed = true,
      .help = "Maximum age of the local snapshot from which this node answers DNS queries if it starts while etcd is "
-             "unreachable. The snapshot is a file in [server] state_dir. 0 disables snapshots."},
+             "unreachable. 0 disables snapshots."},
     {"etcd", "compact", &option_duration, AT(compact_ms), .value = "1h", .max = 30 * DAY, .is_fixed = true,
      .help = "Length of history to retain when the cluster's leader compacts etcd. Compaction affects all keys in "
              "etcd, including those outside this cluster's prefix. 0 disables it; in that case, run etcd with "
@@ -168,8 +168,7 @@ static const struct option options[] = {
      .help = "Whether to connect to etcd over TLS. "
              "The certificates of the etcd members must match the hosts in endpoints."},
     {"etcd", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES, .is_fixed = true,
-     .help =
-         "PEM file with the CA certificates used to verify etcd. If no file is set, the system trust store is used."},
+     .help = "PEM file with the CA certificates used to verify etcd."},
     {"etcd", "cert_file", &option_path, AT(cert_file), .value = "", .max = PATH_BYTES, .is_fixed = true,
      .help = "PEM file with the client certificate presented to etcd. Required if etcd runs with --client-cert-auth."},
     {"etcd", "key_file", &option_path, AT(key_file), .value = "", .max = PATH_BYTES, .is_fixed = true,
@@ -187,21 +186,21 @@ static const struct option options[] = {
              "client. The plain format has keys such as /svc/web or /svc/web/a with values such as 10.0.0.5:8080. For "
              "plain keys without a common prefix, list the keys, as in plain:=web|user_service. An imported instance "
              "exists as long as its key does. The first label of a SkyDNS name below a domain in [dns] is the "
-             "service, and deeper names become tags. Keys that cannot be served are logged as import_skipped."
-             " Works with any store type."},
+             "service, and deeper names become tags. Without a priority or weight, such a key gets 0 and 1, not "
+             "SkyDNS's 10 and 100. Keys that cannot be served are logged as import_skipped. In a cluster, the "
+             "instances have the reserved metadata key etcd-key, and remain if the import is turned off."},
     {"etcd", "export", &option_imports, LIST_AT(export), .value = "", .is_fixed = true,
      .help = "Key ranges in etcd to which instances are exported for programs that read etcd directly, each as "
              "FORMAT:PREFIX with the same formats as the import option. An instance is exported while it is served in "
              "DNS, under a key that ends in rollcall-ID, where ID is the instance ID. Exported keys are never "
              "imported, and imported instances are never exported. The keys expire one minute after the server stops. "
-             "In a cluster, the leader writes them. Standalone servers that have the same instances need different "
-             "prefixes. Works with any store type."},
+             "The skydns format multiplies the weight by 100, and adds 10 to the priority. Standalone servers that "
+             "have the same instances need different prefixes."},
 };
 
 const struct config_section etcd_section = {
     "etcd", OPTIONS(options), .size = sizeof(struct config_etcd),
-    .help = "Connection to etcd and cluster settings. With type = etcd in [store], several rollcall servers (nodes) "
-            "share one registry that is stored in etcd. The import and export options work with any store type."};
+    .help = "Connection to etcd and cluster settings. The import and export options work with any store type."};
 
 /* Verifies the characters of the key prefix and the node name. Returns 0, or an error that names the option. */
 static int verify_names(const struct ini_section *s, const struct config_etcd *o, struct err *e)

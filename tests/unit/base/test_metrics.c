@@ -89,14 +89,15 @@ static void prometheus_has_types_units_and_labels(void **state)
 
 static void man_pages_list_fields_and_metrics(void **state)
 {
-    const struct metric_table *const tables[] = {&family, &age, &up, NULL};
-    struct buf fields = {0}, metrics = {0};
-    metrics_write_info_man(tables, &fields);
-    expect_and_free(&fields, ".Ss INFO dns\n" LIST ".It Sy hits\nHits.\n.It Sy age_ms\nAge.\n.El\n"
-                             ".Ss INFO http\n" LIST ".It Sy up\nUp.\n.El\n");
-    metrics_write_prometheus_man(tables, &metrics);
-    expect_and_free(&metrics, LIST ".It Ic lookups_total Pq counter\nLookups.\n.br\n.Li result=hit :\nHits.\n"
-                                   ".It Ic age_seconds Pq gauge\nAge.\n.It Ic up Pq gauge\nUp.\n.El\n");
+    const struct metric_table up_and_path = {INFO_HTTP, rows + 4, 2}, waits = {INFO_HTTP, rows + 8, 1};
+    const struct metric_table *const tables[] = {&family, &age, &up_and_path, &waits, NULL};
+    struct buf page = {0};
+    metrics_write_man(tables, &page);
+    expect_and_free(&page, ".Ss Section dns\n" LIST ".It Ic lookups_total\nLookups.\n"
+                           ".It Ic lookups_total{result=hit} Pq Sy hits\nHits.\n"
+                           ".It Ic age_seconds Pq Sy age_ms\nAge.\n.El\n"
+                           ".Ss Section http\n" LIST ".It Ic up Pq Sy up\nUp.\n.It Pq Sy path\nPath.\n"
+                           ".It Ic wait_seconds Bq histogram\nWaits.\n.El\n");
 }
 
 static void counters_are_summed_by_member(void **state)

@@ -258,13 +258,13 @@ def test_promtool_accepts_the_metrics(server, cluster, mode):
 
 def test_man_pages_list_everything_that_is_reported(server):
     """Fails if the server collects a table that the document generator does not list."""
-    def items(page, macro):
-        with open(source_path(f"man/{page}"), encoding="utf-8") as f:
-            return set(re.findall(rf"^\.It {macro} (\S+)", f.read(), re.M))
+    def items(macros):
+        with open(source_path("man/rollcall-http.7"), encoding="utf-8") as f:
+            return set(re.findall(rf"^\.It .*?{macros} (\S+)", f.read(), re.M))
 
     s = server()
-    assert set(re.findall(r"# HELP (\w+)", http_request(s, "GET", "/metrics")[2])) <= items("rollcall-http.7", "Ic")
-    documented = items("rollcall-protocol.7", "Sy") - {"<region>"}
+    assert set(re.findall(r"# HELP (\w+)", http_request(s, "GET", "/metrics")[2])) <= items("Ic")
+    documented = items("Pq Sy") - {"<region>"}
     fields = "|".join(re.sub(r"<\w+>", ".+", re.escape(name)) for name in documented)
     assert [name for name in s.redis().info() if not re.fullmatch(fields, name)] == []
 
