@@ -70,6 +70,7 @@ AS_IF([test $enable_agent = yes], [
 ])
 AS_IF([test $with_http = yes], [
   RC_PKG([MICROHTTPD], [libmicrohttpd], [0.9.72], [libmicrohttpd-dev])
+  # ldns needs OpenSSL and libmicrohttpd needs GnuTLS, so the server links both.
   RC_PKG([GNUTLS], [gnutls], [3.7], [libgnutls28-dev])
 ])
 AC_SEARCH_LIBS([pthread_create], [pthread])

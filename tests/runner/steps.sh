@@ -5,6 +5,15 @@
 #     logs              directory for the output and the result of each step
 #     TESTS_RETRIED     directory for the logs of tests that pass only on retry
 #     progress_seconds  interval of the progress lines
+#
+# To end within 30 minutes on two CPUs, `contrib/test --all` leaves these to the release check: seven eighths of the
+# costly system tests, most random fault schedules, the benchmarks' smoke test, and, under sanitizers, the slow test
+# programs and all but a sixteenth of the core system tests. The seed chooses the samples, so successive runs cover them
+# all.
+#
+# Cheap failures come first. The system tests mostly wait, so the other steps run beside them, and a step's CPU time
+# says more about its cost than its elapsed time. The sanitizer build uses the distributed files, which shows that they
+# are complete.
 # shellcheck shell=bash disable=SC2154 # See the list above.
 
 umask 022 # Some tests run the programs as another user.

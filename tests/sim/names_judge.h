@@ -1,9 +1,29 @@
 /* Compares each observation of a world with its truth, and counts both kinds of error: an address that a name should
- * have lost, and one that it should have kept. docs/design/testing.md lists what it excuses.
+ * have lost, and one that it should have kept.
  *
  *     struct names_judge j = {.world = w};
  *     world_step(w);
- *     names_judge_step(&j);                // after every step; it notes each new error in the world's timeline */
+ *     names_judge_step(&j);                // after every step; it notes each new error in the world's timeline
+ *
+ * An error counts after these times. Except for an empty name, they start over when a server stops or starts.
+ *
+ *     a dead address while an instance works    13 s; 33 s if most instances are broken without an error response or a
+ *                                               hang, and this one hangs or returns errors
+ *     any other dead address                    40 s
+ *     a stranger's address                      15 s
+ *     an empty name while an instance works     at once, if that has been able to show a success for 5 s, or for 15 s
+ *                                               after a hang
+ *     no page for a service or a check's tag    43 s without a working instance
+ *
+ * The servers cannot tell every death from every partition, so the judge excuses these cases:
+ *
+ * - A host that the servers can neither hear nor probe, while they hear another, counts as dead.
+ * - While the servers hear no client, a host that gives no reply may stay, unless another instance is known to work.
+ * - While an agent is silent, the servers miss a hang or an error that only its check would find, and the recovery
+ *   from one.
+ * - They miss a stranger at an address that is reused within 12.5 s, or while they hear no client.
+ * - A blocked client's instance may leave a name that has others. Once its lease has expired, or its host has died,
+ *   it is missing until its client can register it again. */
 #ifndef TESTS_SIM_NAMES_JUDGE_H
 #define TESTS_SIM_NAMES_JUDGE_H
 

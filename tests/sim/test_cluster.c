@@ -6,7 +6,14 @@
  *     test_cluster                 runs 500 seeds, then verifies that disabling each protocol rule is detected
  *     test_cluster SEED            runs one seed and prints its trace
  *     test_cluster FROM TO         runs a range of seeds
- *     test_cluster --without RULE [SEED]    disables freshness, slack, swap, fence, undecided or announcement */
+ *     test_cluster --without RULE [SEED]    disables freshness, slack, swap, fence, undecided or announcement
+ *
+ * Renewals and crashes are concentrated around lease expiry, because 500 seeds do not detect a missing fence
+ * otherwise.
+ *
+ * The simulation has only six instances. It does not cover sockets, TLS, files, the etcd client, the peer wire
+ * format, DNS queries or violations of the protocol's clock assumptions. When it simulates watches that lose events,
+ * as in etcd before 3.4.31, it checks only the state after the nodes' own audit. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>

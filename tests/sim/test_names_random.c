@@ -2,7 +2,12 @@
  *
  *     test_names_random FIRST_SEED LAST_SEED     prints each schedule that differs from names_known.c, and the totals
  *     test_names_random SEED                     prints that schedule in any case
- *     test_names_random                          tests the judge itself, with true and with falsified observations */
+ *     test_names_random                          tests the judge itself, with true and with falsified observations
+ *
+ * `make check-names` accepts one error in any schedule: a name is empty because a firewall has blocked the server's
+ * own checks of all its working instances for at least 25 s, while their clients are heard. Any other error fails
+ * unless names_known.c lists it, and so does a row there whose error no longer occurs. That list covers only the
+ * default seeds. With others in NAMES_SEEDS, compare the totals before and after a change. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,6 +1,9 @@
 /* Transcript tests. In a transcript, a line that begins with "> " is a command, and the lines below it are the expected
  * output. A test runs the commands and compares the result with the file. Empty lines and lines that begin with '#' are
- * copied unchanged. */
+ * copied unchanged.
+ *
+ * A transcript is a specification that can be reviewed without reading C, and it also detects unexpected events.
+ * Random simulations find unexpected orders of events, but they notice only violations of their invariants. */
 #ifndef TESTS_SIM_TRANSCRIPT_H
 #define TESTS_SIM_TRANSCRIPT_H
 

@@ -1,7 +1,9 @@
 """Checks that default health checks raise no false alarm. One service has 200 instances, which are nginx and gRPC
 servers in a private network namespace. Packets are lost in both directions, and the servers pause and reload in turns.
 
-Requires root, nginx, nftables and python3-grpcio."""
+Requires root, nginx, nftables and python3-grpcio.
+
+Random loss can always defeat a time limit. In tests/sim/test_failover.c, about one such run in 60 has a removal."""
 
 import contextlib
 import os

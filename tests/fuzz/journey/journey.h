@@ -1,9 +1,16 @@
-/* Follows accepted data through its life; see "The life of accepted data" in docs/design/testing.md.
+/* Follows accepted data through its life.
  *
  *     requests, files, imports, reloads ──► server ──► store ──► next server ──► ... ──► exports, backup
  *
  * The bytes of the input decide every choice. The journey prints each step to standard output, as a command of the
- * protocol or else as a comment. It aborts if a property does not hold. */
+ * protocol or else as a comment. It aborts if a property does not hold.
+ *
+ * A parser's fuzzer spends its time on rejected input, but only accepted data is stored and reaches every restart. A
+ * journey therefore spells names from a small hostile alphabet. A service that no step names must keep resolving,
+ * and the accepted data must survive a restart, an export and a backup.
+ *
+ * The servers are fixtures in one process, so a journey covers neither a cluster nor src/daemon. An exported service
+ * file is not read back if it has replaced bytes that are not UTF-8. */
 #ifndef TESTS_FUZZ_JOURNEY_JOURNEY_H
 #define TESTS_FUZZ_JOURNEY_JOURNEY_H
 

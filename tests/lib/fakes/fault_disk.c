@@ -7,7 +7,11 @@
  *                          that is missing from these copies is what a power failure could have lost
  *
  * As on Linux, a failed sync discards the dirty data, and a later successful sync does not recover it. The library
- * makes raw system calls, so it does not depend on library load order or on sanitizer interceptors. */
+ * makes raw system calls, so it does not depend on library load order or on sanitizer interceptors.
+ *
+ * It cannot see memory-mapped writes, but SQLite maps only FILE-shm, which is discarded on power loss. Directory
+ * entries are assumed to be synced with their file. An SQLite VFS would put test code in the shipped binary.
+ * dm-flakey needs root and a kernel module, and fails for whole seconds instead of on a chosen write. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <errno.h>

@@ -3,7 +3,16 @@
     unshare --pid --mount-proc --fork --kill-child -- python3 cluster_faults.py --seed 7 --seconds 15
 
 Prints one line of JSON with the seed, violations, counters and schedule. The seed determines the schedule, but not the
-exact timing. Other programs call run(), which starts this script in the namespaces that hosts.py requires."""
+exact timing. Other programs call run(), which starts this script in the namespaces that hosts.py requires.
+
+Scripted scenarios cover only the faults that their author anticipated. Here, a checker searches the clients' history
+for writes that are not linearizable, leases that expired early or much too late, replicas that went backwards, and
+failed lookups.
+
+Renewing clients stay with one node while it responds, which is necessary to catch a node that does not notice its
+isolation. A pause of the machine extends the time that a lease may take to expire, as a fault does. A compaction or
+a change of etcd's leader is repeated until etcd accepts it, and fails the run otherwise. Only the simulation covers
+changes of the wall clock."""
 
 import argparse
 import concurrent.futures

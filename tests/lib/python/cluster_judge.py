@@ -5,7 +5,23 @@ response. The window is CHECK_BOUND_S or LEASE_BOUND_S long, and extends back ac
 delay a change, and across those that exemptions() lists. A fault therefore never excuses a wrong answer about a backend
 whose state has not changed. SERVFAIL is correct only during a fault, and while another node answers correctly.
 
-The bounds follow from the settings below and the timeouts of docs/design/lease-protocol.md. None is measured."""
+The bounds follow from the settings below and the timeouts of docs/design/lease-protocol.md. None is measured.
+
+These are all the exemptions:
+
+- No lease expires while etcd is unwritable, because clients cannot renew either (rule 9).
+- A node without etcd may keep the last instance of a service, unless another cluster has one. An empty answer helps
+  no client.
+- An instance without a network check may keep its state while etcd is unwritable and its owner is unreachable,
+  because no other node can run its check. A node that restarts cannot authenticate, so it counts as unreachable.
+- A node that reaches no other host may keep dead backends and omit live ones, but not all of a service. All its
+  probes fail.
+- While the WAN is cut, all nodes may return SERVFAIL for a service without a live local instance, but must not deny
+  it.
+
+The bounds assume a responsive machine, so contrib/test repeats a schedule once if its only violations are this
+judge's. A lost registration is checked separately and is final. The observer's `stalls` in soak.log, or
+`unavailable` replies without a fault of etcd, show an overloaded machine."""
 
 import math
 from collections import Counter, namedtuple

@@ -1,4 +1,4 @@
-"""Runs one schedule of the drill and prints its result as JSON; see docs/design/testing.md.
+"""Runs one schedule of the drill and prints its result as JSON; see tests/soak/drill.
 
 Other programs call run(), which starts this script in the namespaces that hosts.py requires."""
 

@@ -1,4 +1,16 @@
-"""The judges of the drill. Each takes a Record and returns Findings. None reads a server's state or log."""
+"""The judges of the drill. Each takes a Record and returns Findings. None reads a server's state or log.
+
+Twice a second, a client sends a request to every service port of every host, and resolves every name at every
+server, and with the getaddrinfo of glibc and musl through a local resolver. From these results and a webhook's
+messages, the judges report:
+
+- a name without a working address although a backend works;
+- a dead address, or that of a stranger, which stays for longer than the guides allow;
+- an outage that does not page, and an alert that a deployment, a reboot or a restart causes.
+
+No judge checks the warnings. Some faults deliberately raise no alert: a drained instance whose client is cut off has
+been taken out by the operator, an authorized write is no failure, and an outage as short as a reboot should not
+alert."""
 
 from collections import defaultdict, namedtuple
 from dataclasses import dataclass, field

@@ -5,7 +5,10 @@ have been applied. With disk faults (`may_refuse`), any subsequence is possible,
 some and crashed before replying. An operation rejected with -UNAVAILABLE has no effect in the running server, but may
 remain in the file until the next commit (docs/design/store.md). It may reappear only after a crash before that commit.
 
-A state is None (not registered) or (version, is_draining). The version determines the whole instance spec."""
+A state is None (not registered) or (version, is_draining). The version determines the whole instance spec.
+
+The crash tests compare this record with LIST, instead of trusting the server's account of what it stored. The ledger
+cannot see what LIST omits, so they also run `PRAGMA integrity_check` on a copy of the file."""
 
 from collections import deque
 

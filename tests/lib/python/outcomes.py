@@ -1,7 +1,8 @@
 """A pytest plugin that decides which failures tests/runner/retry_once may retry, and whether a skipped test is a
 failure. It also lists the measurements that waiting.sometimes() repeated.
 
-See docs/design/testing.md."""
+A test of an invariant is never retried, because a race that loses data may not recur even with the same seed. Such
+tests have the marker `invariant` or a path that is listed here. Sanitizer reports and crashed servers are final too."""
 
 import os
 import random

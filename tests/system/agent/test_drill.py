@@ -1,4 +1,4 @@
-"""Runs short schedules of the drill, and tests its judges with invented records. See docs/design/testing.md."""
+"""Runs short schedules of the drill, and tests its judges with invented records. See tests/soak/drill."""
 
 import os
 

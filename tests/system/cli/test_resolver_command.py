@@ -1,6 +1,8 @@
 """`rollcall resolver enable` and `disable` on a host with the real systemd, as glibc and musl see them.
 
-`make check-cluster` covers the programs that manage resolv.conf."""
+`make check-cluster` covers the programs that manage resolv.conf.
+
+Neither Tailscale nor Proxmox runs here. Their stand-ins follow their sources."""
 
 import json
 import re

@@ -1,10 +1,20 @@
-"""Follows a guide in a shell on a private host. docs/design/testing.md, section "Guides", describes the rules.
+"""Follows a guide in a shell on a private host. guides.txt lists the steps that are not run.
 
     guide = Guide("docs/operations.md", terminal)
     guide.run("rollcall drain")                   # performs all steps up to the one that starts with these words
     terminal.wait("rollcall ls web", "... maintenance ...")
     terminal.start(guide.take("rollcall watch"))  # performs the steps before that one, and returns its text
-    guide.finish()                                # performs the remaining steps"""
+    guide.finish()                                # performs the remaining steps
+
+- Every command must succeed. After `$ `, it must also print the lines that follow, in which `...` matches any text.
+- A configuration sample must pass `rollcalld -t`, or is given to the server that the test uses.
+- The guide's test handles any other block, such as a file, a sample of output or a command that does not end. Put a
+  sample of output into a `text` block.
+- systemctl only reloads rollcalld. vi, nginx and knotc are stand-ins too.
+- Without sudo, the clients connect as an ordinary user, except in the steps of an upgrade, which are for root.
+
+Commands inside sentences and tables are not run. tests/tree/guides checks that the programs still have what those
+quote, but nothing checks the defaults and times in prose."""
 
 import os
 import re
@@ -200,11 +210,10 @@ def steps(document, only=(), without=()):
 
 
 def not_run(document):
-    """Returns the first words of the steps that the table in testing.md exempts."""
-    table = Path(source_path("docs/design/testing.md")).read_text(encoding="utf-8")
-    link = re.escape(os.path.relpath(document, "docs/design"))
-    cell = re.search(rf"^\| \[.*\]\({link}\) \|.*\|(.*)\|$", table, re.M)[1]
-    return tuple(re.findall("`(.*?)`", cell))
+    """Returns the first words of the steps that guides.txt exempts."""
+    entries = Path(source_path("tests/system/clients/guides.txt")).read_text(encoding="utf-8")
+    entry = re.search(rf"^{re.escape(document)}\n((?: .*\n)+)", entries, re.M)[1]
+    return tuple(re.findall("`(.*?)`", entry.partition("Not run:")[2]))
 
 
 class Guide:

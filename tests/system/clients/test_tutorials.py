@@ -1,7 +1,7 @@
 """Runs the commands of the README and the guides, validates their configuration samples, and compares their output.
 
-Each test is named after its document, and adds only what the document assumes or describes in prose. The table
-"Guides" in docs/design/testing.md lists the steps that are not run."""
+Each test is named after its document, and adds only what the document assumes or describes in prose. guides.txt lists
+the steps that are not run."""
 
 import contextlib
 import shutil

@@ -1,4 +1,9 @@
-"""`rollcall agent` with Compose: scaling and rolling updates under traffic, and the example in contrib/container."""
+"""`rollcall agent` with Compose: scaling and rolling updates under traffic, and the example in contrib/container.
+
+The rolling updates have two clients. curl tries the next address, which would hide an instance that is served too
+early or too long, so the other client uses only the first. The application accepts its queued connections before it
+closes its port. Otherwise some would be reset, which no registry can prevent: the application gets the signal no
+later than the agent gets the event."""
 
 import contextlib
 import json

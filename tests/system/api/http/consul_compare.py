@@ -1,5 +1,7 @@
 """Sends the requests of consul_reads.py and consul_writes.py to Consul or rollcalld, and reduces each outcome to one
-line: HTTP status, instances and health verdicts. consul-1.7.3-*.json hold Consul's outcomes."""
+line: HTTP status, instances and health verdicts. consul-1.7.3-*.json hold Consul's outcomes.
+
+The allowed differences are listed here. The parameters of later Consul releases are tested without a peer."""
 
 import json
 import pathlib

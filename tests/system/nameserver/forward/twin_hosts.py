@@ -1,5 +1,8 @@
 """Twin hosts, with and without the local resolver, look up the same names at the same times, while their name servers
-follow a seeded schedule of faults and changed records. See "Twin hosts" in docs/design/testing.md."""
+follow a seeded schedule of faults and changed records.
+
+A lookup is worse if its outcome is neither the twin's nor what the site's records said meanwhile. test_twins.py
+allows a small share of worse lookups under faults, and none in a schedule that only changes records."""
 
 import collections
 import contextlib
