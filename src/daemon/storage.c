@@ -199,6 +199,14 @@ void server_store_free(struct server *s)
     free(s->store_path);
 }
 
+/* The drain was never acknowledged or in effect. To apply it now could take a working host out of DNS. */
+static void discard_drain(struct server *s, const struct registry_setting *drain)
+{
+    log_event(LOG_LEVEL_WARN, "drain_discarded", "key", drain->key, "reason",
+              "an earlier release crashed while it stored this drain; drain the host again if necessary", NULL);
+    core_delete_unloaded_setting(s->core, drain);
+}
+
 struct restore_ctx {
     struct server *server;
     uint64_t instances, blocked, downtime_ms;
@@ -211,6 +219,10 @@ static int restore_one(const struct store_record *rec, void *arg)
     struct restore_ctx *r = arg;
     if (rec->is_saved_health) {
         push_saved_health(r->server, rec);
+        return 0;
+    }
+    if (rec->setting != NULL && override_is_malformed_drain(rec->setting)) {
+        discard_drain(r->server, rec->setting);
         return 0;
     }
     if (rec->setting != NULL)

@@ -64,3 +64,18 @@ bool utf8_is_control(const uint8_t *s, size_t len)
             return true;
     return false;
 }
+
+bool utf8_shorten_replacements(char *text)
+{
+    char *out = text;
+    while (*text != '\0') {
+        if (strncmp(text, UTF8_REPLACEMENT, strlen(UTF8_REPLACEMENT)) == 0) {
+            *out++ = '?';
+            text += strlen(UTF8_REPLACEMENT);
+        } else {
+            *out++ = *text++;
+        }
+    }
+    *out = '\0';
+    return out != text;
+}

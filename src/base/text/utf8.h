@@ -18,5 +18,8 @@ uint32_t utf8_code_point(const uint8_t *s, size_t len);
 /* Returns whether a valid character of `len` bytes can control a terminal, break a line or reorder the text around it:
  * C0 and C1 controls, DEL, line and paragraph separators, and the bidirectional controls of Unicode (UAX #9). */
 bool utf8_is_control(const uint8_t *s, size_t len);
+/* Turns each U+FFFD into '?', in place, which takes no more room than the byte that it has replaced. Returns whether
+ * there was one. */
+bool utf8_shorten_replacements(char *text);
 
 #endif

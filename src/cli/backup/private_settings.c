@@ -6,6 +6,7 @@
 
 #include <string.h>
 
+#include "base/text/utf8.h"
 #include "cli/json.h"
 #include "model/registry/setting/shared_config.h"
 
@@ -239,6 +240,10 @@ static int restore_settings(struct private_restore *r, const char *present)
     }
 
     int status = send_settings(r);
+    if (status == CLI_REFUSED && utf8_shorten_replacements(r->file->settings)) { /* See backup_fit_text. */
+        cli_fail(CLI_OK, "trying the shared settings again, with \"?\" for the bytes that the backup has lost");
+        status = send_settings(r);
+    }
     if (status == CLI_OK)
         report(r, NULL, OUTCOME_RESTORED);
     return status == CLI_REFUSED ? CLI_OK : status;

@@ -157,15 +157,24 @@ static void save_static_health(struct core *c, const struct registry_change *cha
     (void)c->deps.store_vtable->submit(c->deps.store, &op);
 }
 
-/* If this fails, the next startup finds the record again. */
+/* Deletes a record that the registry does not have. If this fails, the next startup finds the record again. */
+static void delete_obsolete(struct core *c, const struct store_op *op)
+{
+    if (c->deps.store_vtable->is_durable) {
+        (void)c->deps.store_vtable->submit(c->deps.store, op);
+        c->has_work = true;
+    }
+}
+
 void core_delete_saved_health(struct core *c, const char *service, const char *id)
 {
-    if (!c->deps.store_vtable->is_durable)
-        return;
+    delete_obsolete(c, &(struct store_op){.kind = STORE_HEALTH, .service = service, .id = id, .state = STATE_NONE});
+}
 
-    const struct store_op deletion = {.kind = STORE_HEALTH, .service = service, .id = id, .state = STATE_NONE};
-    (void)c->deps.store_vtable->submit(c->deps.store, &deletion);
-    c->has_work = true;
+void core_delete_unloaded_setting(struct core *c, const struct registry_setting *s)
+{
+    const struct registry_setting deletion = {.kind = s->kind, .key = s->key};
+    delete_obsolete(c, &(struct store_op){.kind = STORE_SETTING, .setting = &deletion});
 }
 
 /* Passes a change of an instance, a service or a setting to the watchers and the log. */

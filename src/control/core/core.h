@@ -78,6 +78,8 @@ int core_restore(struct core *c, const struct store_record *rec, const struct lo
 /* Deletes the saved health state of a static instance that no file defines any more. Does nothing unless the store is
  * durable. */
 void core_delete_saved_health(struct core *c, const char *service, const char *id);
+/* Does the same for a stored setting that was not passed to core_restore. */
+void core_delete_unloaded_setting(struct core *c, const struct registry_setting *s);
 /* Executes and clears the effects of direct registry calls, such as registry_configure and registry_reserve. */
 void core_effects(struct core *c, struct effects *x, const struct loop_time *t);
 /* Submits the result of a probe. CHECK_NONE means that the probe could not start. The result of a probe for another

@@ -17,6 +17,7 @@
 #include <string.h>
 
 #include "base/text/cstr.h"
+#include "base/text/utf8.h"
 #include "base/xalloc.h"
 #include "model/access/access.h"
 
@@ -78,6 +79,27 @@ const char *backup_find_instances(const char *text, size_t len)
     return first;
 }
 
+/* If *text, which is from `p`, has U+FFFD, this warns, points *text to a copy with '?' instead, and returns true. */
+static bool shorten_text(struct decoder *d, const struct json_pos *p, const char **text)
+{
+    if (strstr(*text, UTF8_REPLACEMENT) == NULL)
+        return false;
+    char *copy = arena_copy(&d->arena, *text, strlen(*text));
+    *text = copy;
+    json_pos_warn(&d->text, p, "the backup has lost bytes that were not UTF-8; each becomes \"?\"");
+    return utf8_shorten_replacements(copy);
+}
+
+bool backup_fit_text(struct decoder *d, struct definition *def)
+{
+    bool has_changed = false;
+    for (enum attribute_id id = 0; id < N_REGISTER_OPTIONS; id++)
+        for (struct definition_item *item = def->first[id]; item != NULL; item = item->next)
+            if (item->pos.value != NULL) /* Otherwise the decoder has added it. */
+                has_changed |= shorten_text(d, &item->pos, &item->value);
+    return has_changed;
+}
+
 struct override_fields {
     struct field_value service, id, host, weight, priority, answer, reason;
 };
@@ -102,6 +124,8 @@ static int read_override(struct decoder *d, const struct json_pos *p, struct ove
     bool is_for_service = f.host.text == NULL && f.service.text != NULL;
     if (!is_for_host && !is_for_service)
         return decoder_error(d, p, "expected either \"service\", with or without \"id\", or \"host\"");
+    if (f.reason.text != NULL && strlen(f.reason.text) > OVERRIDE_REASON_MAX)
+        shorten_text(d, &f.reason.pos, &f.reason.text);
     const struct override_request q = {
         .weight = f.weight.text, .priority = f.priority.text, .answer = f.answer.text, .reason = f.reason.text};
     struct err cause;

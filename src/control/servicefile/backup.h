@@ -10,6 +10,9 @@
 /* Fails unless the object "backup" at `v` has the version BACKUP_VERSION. Sets d->is_backup. A field callback;
  * `target` is unused. */
 int backup_check_version(struct decoder *d, const struct field_value *v, void *target) MUST_CHECK;
+/* Releases up to 2.0 wrote U+FFFD for each byte that was not UTF-8, so their text can exceed its limit. This gives
+ * the attributes their original length, with a warning. Returns whether any has changed. */
+bool backup_fit_text(struct decoder *d, struct definition *def);
 /* Decodes the list "overrides" at `list` into `file`. */
 int backup_read_overrides(struct decoder *d, const struct json_pos *list, const struct service_file_options *o,
                           struct service_file *file) MUST_CHECK;

@@ -163,6 +163,8 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
     int rc = spec_new(&in, r->options->limits, out, &cause);
     if (rc == 0)
         return 0;
+    if (d->is_backup && backup_fit_text(d, def))
+        return build_spec(r, p, def, out);
     int located = locate_error(r, def, in.lease_ms);
     return located != 0 ? located : json_pos_error(&d->text, p, rc, "%s", cause.text);
 }

@@ -94,6 +94,22 @@ def test_shared_settings_are_restored_byte_for_byte(server):
     assert USER in shared_text(other)
 
 
+def test_earlier_backups_with_replacement_characters(server):
+    """Releases up to 2.0 wrote U+FFFD for each byte that was not UTF-8."""
+    s, other = server(), server()
+    for service, words in TEXTS.items():
+        register(s, service, "a", *words)
+    register(s, "short", "a", "TAG", LATIN1)
+    s.call("HOST", "10.0.0.9", "DRAIN", "REASON")
+    publish_user(s)
+    text = s.cli("backup", "-").stdout.replace("\\\\uefe9", "").replace("\\uefe9", "\ufffd")
+    done = other.cli("restore", "-", stdin=text.replace("REASON", "\ufffd" * 200), check=False)
+    assert f"registered {len(TEXTS) + 1} instances" in done.stdout and 'each becomes "?"' in done.stderr
+    assert b"?" * 3000 in strings(other, "LIST", "value") and b"?" * 200 in strings(other, "OVERRIDE")
+    assert "\ufffd".encode() in strings(other, "LIST", "short")
+    assert USER.replace(LATIN1, b"?") in shared_text(other)
+
+
 @pytest.fixture
 def text(server):
     """A backup of the instances a, b and c of web, and of two host drains."""

@@ -1,9 +1,11 @@
-"""Today's programs load what each supported release has stored; see docs/installation.md. record_samples.py made the
+"""Today's programs load what each release since 1.0 has stored; see docs/installation.md. record_samples.py made the
 samples, which are never changed."""
 
+import contextlib
 import json
 import re
 import shutil
+import sqlite3
 import time
 from pathlib import Path
 
@@ -35,6 +37,11 @@ def samples(request, tmp_path):
     return copy
 
 
+def is_before(samples, release):
+    """An earlier release could not store what this one has added."""
+    return [*map(int, samples.name.split("."))] < [*map(int, release.split("."))]
+
+
 def rollcall(s, samples, *args, token="admin", **kw):
     return s.cli("--token-file", samples / f"{token}.token", *args, **kw)
 
@@ -61,7 +68,8 @@ def assert_has_everything(s, samples):
     assert new["services"] == old["services"]
     assert new["settings"] == old["settings"]
     for part in ("overrides", "tokens"):
-        assert [entry for entry in old[part] if entry not in new[part]] == []
+        entries = [entry for entry in new[part] if entry.get("name") != "first"]  # test_backup adds that token.
+        assert sorted(entries, key=json.dumps) == sorted(old[part], key=json.dumps)
     rollcall(s, samples, "renew", "web", "one", token="shop")
     assert rollcall(s, samples, "renew", "web", "one", token="revoked", check=False).returncode == 1
 
@@ -73,6 +81,8 @@ def assert_has_alerts(s, samples):
 
 def assert_has_holders(s, samples):
     """A backup omits them."""
+    if is_before(samples, "1.1"):
+        return
     instances = json.loads(rollcall(s, samples, "ls", "shop", "--json").stdout)
     assert [(i["id"], i["holder"], i["state"]) for i in instances] == [("kept", "run-1", "passing"),
                                                                        ("stopping", "run-1", "draining")]
@@ -80,6 +90,8 @@ def assert_has_holders(s, samples):
 
 def assert_has_grades(s, samples):
     """A critical instance is still served if it was only doubtful."""
+    if is_before(samples, "1.2"):
+        return
     [instance] = json.loads(rollcall(s, samples, "ls", "pay", "--json").stdout)
     assert (instance["state"], instance["grade"]) == ("critical", "doubtful")
     assert s.query_records(s.name("pay")) == ["10.0.6.1"]
@@ -87,20 +99,43 @@ def assert_has_grades(s, samples):
 
 def assert_has_names(s, samples):
     """The names of stated IDs, unready members and hosts."""
+    if is_before(samples, "2.0"):
+        return
     assert s.query_records(s.name("m2", "ring")) == ["10.0.7.2"]
     assert s.query_records(s.name("unready", "ring")) == ["10.0.7.3"]
     assert s.query_records(s.name("app2", "node")) == ["10.0.7.2"]
 
 
 def assert_has_ports_and_hosts(s, samples):
+    if is_before(samples, "2.1"):
+        return
     assert s.query_records(s.name("all", "idle")) == ["10.0.8.1"]
     hosts = json.loads(rollcall(s, samples, "hosts", "--json").stdout)
     assert ("app3", "2.1.0") in [(host["name"], host["version"]) for host in hosts]
-    assert "a file is invalid" in rollcall(s, samples, "hosts").stdout
+    assert is_before(samples, "2.2") or "a file is invalid" in rollcall(s, samples, "hosts").stdout
+
+
+def assert_has_hold_and_silence(s, samples):
+    assert "planned" in rollcall(s, samples, "silence").stdout
+    assert "blocked" in rollcall(s, samples, "register", "web", "10.0.0.5", 80, "--id=held", check=False).stderr
+
+
+def postpone(text, digits):
+    """Moves the end of a hold or a silence, which is a time with so many digits, to an hour from now."""
+    return re.sub(rf"\b\d{{{digits}}}\b", str(int(time.time()) + 3600).ljust(digits, "0"), text)
+
+
+def read_rows(path):
+    """Returns what clients have stored, without the results of checks, which the server may change."""
+    with contextlib.closing(sqlite3.connect(path)) as db:
+        return (sorted(db.execute("SELECT key, service, id, draining, address, port, weight, priority, lease_ms, "
+                                  "attributes FROM instance")),
+                sorted(db.execute("SELECT key, value FROM setting WHERE key != 'silence/api'")))
 
 
 def test_sqlite_store_and_resolver_cache(server, samples):
     (samples / "state/shared-settings").unlink()  # The settings must come from the store.
+    rows = read_rows(shutil.copy(samples / "state/registry.db", samples))
     s = start_with_state(server, samples)
     assert_has_everything(s, samples)
     assert_has_alerts(s, samples)
@@ -110,6 +145,17 @@ def test_sqlite_store_and_resolver_cache(server, samples):
     assert_has_ports_and_hosts(s, samples)
     assert s.query_records(s.name("db")) == ["203.0.113.7"]
     assert "store_damaged" not in s.log()
+    s.stop()
+    assert read_rows(samples / "state/registry.db") == rows
+
+
+def test_hold_and_silence_in_sqlite(server, samples):
+    with store_file.edit(samples / "state/registry.db") as db:
+        db.create_function("postpone", 1, lambda value: postpone(value.decode(), 16).encode())
+        db.execute("UPDATE hold SET until_ms = ?", (int(time.time() + 3600) * 1000,))
+        for table in "setting", "kv":
+            db.execute(f"UPDATE {table} SET value = postpone(value) WHERE key LIKE '%silence/api'")
+    assert_has_hold_and_silence(start_with_state(server, samples), samples)
 
 
 def test_state_that_outlasts_a_lost_store(server, samples):
@@ -145,8 +191,9 @@ def test_token_file(server, samples):
 def test_etcd(cluster, samples):
     c = cluster(nodes=0)
     values = json.loads((samples / "etcd.json").read_text())
-    [silence] = (key for key in values if key.endswith("/silence/api"))  # It lasts at most a year, so move its end.
-    values[silence] = re.sub(r"\d{16}", str(int(time.time() + 3600) * 1000000), values[silence])
+    [silence] = (key for key in values if key.endswith("/silence/api"))
+    for key, digits in (silence, 16), ("/rollcall/instances/web/held", 13):
+        values[key] = postpone(values[key], digits)
     for key, value in values.items():
         c.etcd.ctl("put", key, value)
     node = c.add("a", options=NO_UPSTREAM)
@@ -156,7 +203,9 @@ def test_etcd(cluster, samples):
     assert_has_grades(node, samples)
     assert_has_names(node, samples)
     assert_has_ports_and_hosts(node, samples)
-    assert "planned" in rollcall(node, samples, "silence").stdout
+    assert_has_hold_and_silence(node, samples)
+    assert "invalid_etcd_value" not in node.log()
+    assert {key for key in values if re.match("/rollcall/(instances|settings)/", key)} <= set(c.etcd.keys())
 
 
 def test_finding_overrules_a_stored_state_that_contradicts_it(cluster):
@@ -195,6 +244,8 @@ def test_agent_state(server, start_agent, samples, tmp_path):
     wait_until(lambda: ids(s, "cache"))
 
 
+@pytest.mark.parametrize("samples", [path for path in RELEASES if (path / "state/open-ports").exists()], indirect=True,
+                         ids=lambda path: path.name)
 @pytest.mark.parametrize("state", ["agent", "state"], ids=["agent", "server"])
 def test_remembered_port(server, start_agent, lone_host, samples, tmp_path, state):
     """The agent or the server has seen a listener, which is gone now."""

@@ -251,7 +251,7 @@ static int check_record(const struct store_record *rec, void *arg)
     union setting_value value;
     if (rec->setting == NULL)
         return stored_service_name_check(rec->service, NULL);
-    return setting_decode(rec->setting, &value, NULL);
+    return override_is_malformed_drain(rec->setting) ? 0 : setting_decode(rec->setting, &value, NULL);
 }
 
 static bool load_intact_row(const struct sqlite_row *row, bool is_intact, void *arg)

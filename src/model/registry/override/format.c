@@ -18,6 +18,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "base/writer.h"
@@ -270,6 +271,15 @@ static int parse_with_key(const char *key, const struct override_request *q, str
     if (strcmp(key, canonical) != 0)
         return err_set(e, ERR_FORMAT, "invalid key: expected \"%.128s\"", canonical);
     return 0;
+}
+
+bool override_is_malformed_drain(const struct registry_setting *s)
+{
+    const char *name = ascii_after_prefix(s->key, "host/");
+    struct override_host host;
+    if (s->kind != SETTING_OVERRIDE || name == NULL || override_host_parse(name, &host, NULL) != 0)
+        return false;
+    return strcmp(name, host.text) != 0;
 }
 
 int override_decode(const struct registry_setting *s, struct override *out, struct err *e)

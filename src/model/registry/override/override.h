@@ -72,6 +72,9 @@ struct override_encoding {
 struct registry_setting override_encode(const struct override *o, struct override_encoding *buffers);
 /* Validates and decodes an untrusted setting. A deletion has only a target. Returns 0 or ERR_FORMAT. */
 int override_decode(const struct registry_setting *s, struct override *out, struct err *e) MUST_CHECK;
+/* Returns whether `s` is a drain whose host is not spelled canonically, so that it cannot be decoded. Releases up to
+ * 2.0 stored one for a token such as shop-v2.1.0, and crashed before they acknowledged or applied it. */
+bool override_is_malformed_drain(const struct registry_setting *s);
 /* Builds the key of a target. `name` is its folded service or canonical host, and `id` is "" except for an instance. */
 void override_key(enum override_target target, const char *name, const char *id, char out[SETTING_KEY_MAX + 1]);
 /* Adds the target and the values that are set to an open map, as clients and backups see them. */

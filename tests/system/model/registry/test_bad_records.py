@@ -178,13 +178,17 @@ def test_own_drain_in_a_cluster(cluster, tmp_path):
     wait_until(lambda: all(tokens.drained(node) == [] for node in c.nodes))
 
 
-def test_previous_release_loads_the_own_drain(server, previous_release, tmp_path):
+def test_malformed_drain_is_discarded(server, tmp_path):
+    """Releases up to 2.0 stored it and crashed. It was never acknowledged, so it must not take effect."""
     tokens = Tokens(tmp_path)
     s = server(options={**SQLITE, **tokens.options})
-    tokens.cli(s, TOKENS[0], "drain", "--self")
-    s.use_programs(previous_release)
-    tokens.register(s.restart())
-    assert tokens.drained(s) == [TOKENS[0]]
+    tokens.register(s)
+    tokens.cli(s, "shop-v2.1", "drain", "--self")
+    s.stop()
+    with store_file.edit(s.path("registry.db")) as db:
+        db.execute("UPDATE setting SET key = replace(key, 'shop-v2@', 'shop-v2.1@')")
+    assert tokens.drained(s.start()) == []
+    assert s.restart().log().count("drain_discarded") == 1
 
 
 def test_malformed_drain_is_ignored_in_a_cluster(cluster, tmp_path):
