@@ -463,25 +463,8 @@ static enum command_outcome list_host(struct command_call *call)
     return command_start_listing(call, listing_of_host(&context, &host));
 }
 
-/* Appends the words in `names` to a list with commas, if they are new and fit. Returns its number of items. */
-static unsigned add_services(char list[OVERRIDE_VALUE_SIZE], const char *names)
-{
-    char name[SERVICE_NAME_MAX + 1];
-    _Static_assert(SERVICE_NAME_MAX == 62 && OVERRIDE_VALUE_SIZE == 400,
-                   "the formats here and below have these widths");
-    for (int end; sscanf(names, "%62s%n", name, &end) == 1; names += end) {
-        size_t len = strlen(list);
-        if (!cstr_list_contains(list, name) && len + strlen(name) + 1 < OVERRIDE_VALUE_SIZE)
-            sprintf(list + len, "%s%s", len > 0 ? "," : "", name);
-    }
-    unsigned n = *list != '\0';
-    while (*list != '\0')
-        n += *list++ == ',';
-    return n;
-}
-
 /* HOST <address> SERVICES [KEEP|FORGET]: replies with the services that the drain has taken out, and those that were
- * kept from earlier drains. One without a name is null. They are kept as their number, followed by the names. */
+ * kept from earlier drains. One without a name is null. */
 static enum command_outcome list_drained_services(struct command_call *call, const char *name)
 {
     struct host_reports *reports = call->server->host_reports;
@@ -494,23 +477,22 @@ static enum command_outcome list_drained_services(struct command_call *call, con
     if (override_host_parse(name, &host, &e) != 0)
         return command_fail_err(call, &e);
 
-    const char *kept = reports != NULL ? host_reports_awaited(reports, host.text) : "";
+    struct drained_services all =
+        drained_services_parse(reports != NULL ? host_reports_awaited(reports, host.text) : "");
     const struct override *drain = registry_host_drain(call->server->registry, &host);
-    char names[OVERRIDE_VALUE_SIZE] = "", text[OVERRIDE_VALUE_SIZE + sizeof("4294967295 ")] = "";
-    sscanf(kept, "%*u %399s", names);
-    unsigned n = (uint16_t)number_at_start(kept);
-    if (drain != NULL) {
-        unsigned n_named = add_services(names, drain->services.names);
-        n = MAX(n, MAX(n_named, drain->services.n));
-    }
-    if (keeps && n > 0)
-        sprintf(text, "%u %s", n, names);
+    if (drain != NULL)
+        drained_services_merge(&all, &drain->services);
+
+    char text[OVERRIDE_VALUE_SIZE + sizeof(" 65535")] = "";
+    if (keeps)
+        drained_services_format(&all, text, sizeof(text));
     if (reports != NULL && (keeps || forgets))
         host_reports_set_awaited(reports, host.text, text);
 
-    resp_array(&call->reply, n);
-    for (char *rest = names[0] != '\0' ? names : NULL; n > 0; n--)
-        resp_text(&call->reply, strsep(&rest, ","));
+    resp_array(&call->reply, all.n);
+    char *rest = all.names;
+    for (unsigned i = 0; i < all.n; i++)
+        resp_text(&call->reply, strtok_r(rest, " ", &rest));
     return COMMAND_REPLIED;
 }
 

@@ -350,6 +350,20 @@ def test_a_repetition_awaits_a_missing_service_until_it_returns_or_is_excused(no
         assert release(s).returncode == 0
 
 
+def test_kept_services_are_merged_with_those_of_the_next_drain(server):
+    s = server()
+    for services in ["web2", "db"], ["web", "db"]:
+        for service in services:
+            s.call("REGISTER", service, "10.0.0.9", 0, "ID", "a")
+        s.call("HOST", "10.0.0.9", "DRAIN")
+        s.call("HOST", "10.0.0.9", "SERVICES", "KEEP")
+        s.call("HOST", "10.0.0.9", "OFF")
+        for service in services:
+            s.call("DEREGISTER", service, "a")
+    assert sorted(s.call("HOST", "10.0.0.9", "SERVICES", "FORGET")) == ["db", "web", "web2"]
+    assert s.call("HOST", "10.0.0.9", "SERVICES") == []
+
+
 def test_a_retired_service_fails_unless_it_is_excepted(server):
     s = server()
     for excepted, status in ((), REFUSED), (("--except", "WEB"), 0):

@@ -18,6 +18,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
@@ -149,6 +150,54 @@ int override_parse(const char *service, const char *id, const struct override_re
     return parse_for_instance(id, q, out, e);
 }
 
+/* ── the services of a host's drain ── */
+
+int drained_services_format(const struct drained_services *s, char *out, size_t size)
+{
+    if (s->n == 0)
+        return 0;
+    int len = sprintf(out, " %u", s->n);
+    size_t end = strnlen(s->names, size - 1 - (size_t)len);
+    while (end > 0 && s->names[end] != '\0' && s->names[end] != ' ')
+        end--;
+    return len + sprintf(out + len, "%.*s", (int)end, s->names);
+}
+
+struct drained_services drained_services_parse(const char *text)
+{
+    struct drained_services s = {0};
+    uint64_t n;
+    text += strspn(text, " ");
+    if (number_scan(&text, UINT16_MAX, &n)) {
+        s.n = (uint16_t)n;
+        CSTR_COPY(s.names, text);
+    }
+    return s;
+}
+
+/* The `len` bytes of `name` include the space before it. */
+static bool has_name(const struct drained_services *s, const char *name, size_t len)
+{
+    for (const char *at = s->names; *at != '\0'; at++)
+        if (strncmp(at, name, len) == 0 && (at[len] == ' ' || at[len] == '\0'))
+            return true;
+    return false;
+}
+
+void drained_services_merge(struct drained_services *to, const struct drained_services *from)
+{
+    for (const char *name = from->names; *name == ' ';) {
+        size_t len = 1 + strcspn(name + 1, " ");
+        if (!has_name(to, name, len) && strlen(to->names) + len < sizeof(to->names))
+            strncat(to->names, name, len);
+        name += len;
+    }
+    uint16_t n_named = 0;
+    for (const char *at = to->names; *at != '\0'; at++)
+        n_named += *at == ' ';
+    to->n = MAX(to->n, MAX(from->n, n_named));
+}
+
 /* ── encoding ── */
 
 void override_key(enum override_target target, const char *name, const char *id, char out[SETTING_KEY_MAX + 1])
@@ -170,15 +219,8 @@ static void key_of(const struct override *o, char out[SETTING_KEY_MAX + 1])
 static int encode_machine(const struct override *o, char *out)
 {
     int len = sprintf(out, "machine %" PRIu64, o->machine);
-    if (o->services.n > 0) {
-        len += sprintf(out + len, " %u", o->services.n);
-        const char *names = o->services.names;
-        size_t room = OVERRIDE_VALUE_SIZE - sizeof("\ntoken \nreason ") - strlen(o->token) - strlen(o->reason);
-        size_t end = strnlen(names, room - (size_t)len);
-        while (end > 0 && names[end] != '\0' && names[end] != ' ')
-            end--;
-        len += sprintf(out + len, "%.*s", (int)end, names);
-    }
+    size_t room = OVERRIDE_VALUE_SIZE - strlen("\ntoken \nreason ") - strlen(o->token) - strlen(o->reason);
+    len += drained_services_format(&o->services, out + len, room - (size_t)len);
     return len + sprintf(out + len, "\n");
 }
 
@@ -307,12 +349,7 @@ int override_decode(const struct registry_setting *s, struct override *out, stru
         return err_set(e, ERR_FORMAT, "the token name exceeds %d bytes", OVERRIDE_TOKEN_MAX);
     strcpy(out->token, token);
 
-    uint64_t n;
-    const char *at = machine + strcspn(machine, " ");
-    at += strspn(at, " ");
-    if (out->target == OVERRIDE_HOST && number_scan(&at, UINT16_MAX, &n)) {
-        out->services.n = (uint16_t)n;
-        CSTR_COPY(out->services.names, at);
-    }
+    if (out->target == OVERRIDE_HOST)
+        out->services = drained_services_parse(machine + strcspn(machine, " "));
     return 0;
 }

@@ -64,6 +64,13 @@ struct override_request {
 int override_parse(const char *service, const char *id, const struct override_request *q, struct override *out,
                    struct err *e) MUST_CHECK;
 
+/* Writes the stored form of the list, such as " 2 db web", with the names that fit into `size`, and returns its length.
+ * Writes nothing for an empty list. */
+int drained_services_format(const struct drained_services *s, char *out, size_t size);
+struct drained_services drained_services_parse(const char *text); /* Invalid text is an empty list. */
+/* Adds the names that are new and fit. */
+void drained_services_merge(struct drained_services *to, const struct drained_services *from);
+
 struct override_encoding {
     char key[SETTING_KEY_MAX + 1];
     char value[OVERRIDE_VALUE_SIZE];
