@@ -513,9 +513,9 @@ def test_doctor_says_when_a_host_lacks_the_rules_or_a_route(site):
 
 def test_doctor_does_not_take_a_firewall_for_the_rules(site):
     site.backend(site.a, 8001)
-    add_rule(site.client, f"ip daddr {WEB} reject")
+    add_rule(site.router, f"ip daddr {WEB} reject", "prerouting")
     (status, message), = findings(site, "virtual.web")
-    assert status == "error" and "has no rules" in message
+    assert status == "error" and f"has no rules for virtual.web ({WEB}:80)" in message
 
 
 def test_doctor_says_why_an_address_has_no_targets(site):
