@@ -179,9 +179,13 @@ struct http_server {
     struct http_cache *cache;
     uint64_t catalog_revision, removal_revision; /* last TOPIC_CATALOG change; last removal of a service */
     uint64_t node_revision; /* last change that may have altered the nodes that a reader of all services sees */
-    uint64_t node_inputs;   /* `generation` and the registry's changes of claims at that time */
-    uint64_t generation;    /* increases when the settings, the tokens or the servers change */
-    uint64_t n_requests;    /* that have been received completely */
+    /* The indexes of all checks, of the services, of the nodes for a reader of all or of some services, and of any
+     * service without instances. Other services have their own. */
+    struct blocking_index all_index, catalog_index, node_index, some_nodes_index, missing_index;
+    uint64_t foreign_index;                   /* the highest that a client has brought from a node that was ahead */
+    uint64_t names_hash, liveness_hash;       /* see http_server_review */
+    uint64_t generation;                      /* increases when the settings, the tokens or the servers change */
+    uint64_t n_requests;                      /* that have been received completely */
     const struct alert_tracker *alert_events; /* alert events for /v1/history */
     const struct host_reports *host_reports;  /* may be NULL */
     struct notify *notify;                    /* for the silences; may be NULL */
@@ -193,12 +197,24 @@ struct http_server {
     bool (*is_guest_address)(const struct http_server *s, const char *address);
 };
 
-/* Call after every registry change. Updates the revisions behind the indexes and the ID index.
- * Returns true if the change also affects TOPIC_CATALOG. */
+/* Call after every registry change. Updates the revisions behind the indexes and the ID index, and calls
+ * http_server_touch. Returns true if the change also affects TOPIC_CATALOG. */
 bool http_server_changed(struct http_server *s, const struct registry_change *change);
+/* Makes the indexes of a service, which may be NULL, and of the lists that have it rise, with or without a revision. */
+void http_server_touch(struct http_server *s, struct service *service, bool is_catalog);
+/* Call when the settings or the servers may have changed. If responses show the change, calls `touch` for NULL and for
+ * each service that it may concern. */
+void http_server_review(struct http_server *s, registry_observer_fn *touch, void *arg);
 /* Converts a revision to an X-Consul-Index, which is positive and below 10^14. Each revision adds 2. */
 uint64_t http_index(const struct http_server *s, uint64_t revision);
-uint64_t http_latest_index(const struct http_server *s); /* the index of the registry's current revision */
+/* Returns the index of a response whose last change with a revision was at `revision`. It is higher than the previous
+ * result if the response has changed since. */
+uint64_t http_current_index(struct http_server *s, struct blocking_index *index, uint64_t revision);
+uint64_t http_latest_index(struct http_server *s);                           /* for TOPIC_ALL */
+uint64_t http_service_index(struct http_server *s, struct service *service); /* `service` is NULL if unknown */
+/* Returns false if a client's index is from before a restart or from another cluster. Otherwise the next change gets
+ * a higher one. */
+bool http_accept_index(struct http_server *s, uint64_t known);
 
 enum http_outcome { HTTP_RESPONDED, HTTP_EVENT, HTTP_WAIT, HTTP_STREAM };
 

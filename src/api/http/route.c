@@ -184,8 +184,7 @@ bool http_wait_if_unchanged(struct http_call *call, enum http_topic topic, const
     uint64_t known = http_client_index(call);
     if (known == 0 || index > known)
         return false;
-    bool is_from_future = known > http_latest_index(call->server);
-    if (is_from_future)
+    if (known > index && !http_accept_index(call->server, known))
         return false;
     return http_prepare_wait(call, topic, service);
 }

@@ -20,6 +20,7 @@ struct registry_change *change_add(struct registry *r, struct effects *out, stru
                                    enum instance_state old_state)
 {
     struct registry_change *change = &effects_add(out, EFFECT_CHANGE)->u.change;
+    e->has_unreported_status = false;
     e->pub.revision = r->revision;
     e->pub.service->revision = r->revision;
     *change = (struct registry_change){.kind = kind,
@@ -56,6 +57,18 @@ struct registry_change *service_changed(struct registry *r, struct service_entry
     r->counts.quiet_changes++;
     *change = (struct registry_change){.kind = kind, .service = &s->pub, .revision = r->revision};
     return change;
+}
+
+void registry_set_observer(struct registry *r, registry_observer_fn *fn, void *arg)
+{
+    r->observer = fn;
+    r->observer_arg = arg;
+}
+
+void service_touch(const struct registry *r, struct service *s, bool is_catalog)
+{
+    if (r->observer != NULL)
+        r->observer(r->observer_arg, s, is_catalog);
 }
 
 /* ── revisions in a cluster ── */

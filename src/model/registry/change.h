@@ -20,6 +20,8 @@ struct registry_change *change_add_local(struct registry *r, struct effects *out
 /* Appends an EFFECT_CHANGE for a service as a whole, and returns it. The revision does not advance. */
 struct registry_change *service_changed(struct registry *r, struct service_entry *s, enum change_kind kind,
                                         struct effects *out);
+/* Reports a change that has no effect, and so reaches neither DNS nor watchers. See registry_set_observer. */
+void service_touch(const struct registry *r, struct service *s, bool is_catalog);
 
 /* Updates a cluster node's revision before it applies a write that the store committed at `revision`. Watchers need
  * increasing revisions, so the node takes the store's number if it is higher, or the next free one if unstored local

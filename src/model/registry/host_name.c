@@ -11,6 +11,7 @@
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
+#include "model/registry/change.h"
 #include "model/registry/private.h"
 
 #define INVITED   "host-" /* The prefix of an invitation's tokens; see setup/tokens.sh. */
@@ -172,6 +173,11 @@ const struct host_claim *registry_named_host(const struct registry *r, enum clai
     return c;
 }
 
+static bool lacks_name(const struct registry *r, const struct host_claim *c)
+{
+    return poses_as_server(r, c) || is_taken(r, c, CLAIM_NAME);
+}
+
 const char *registry_host_name(const struct registry *r, const struct instance_spec *d)
 {
     const char *name = attribute_text(d, ATTRIBUTE_HOST_NAME);
@@ -179,7 +185,7 @@ const char *registry_host_name(const struct registry *r, const struct instance_s
         return NULL;
     struct host_claim c;
     read_claim(d, &c);
-    return poses_as_server(r, &c) || is_taken(r, &c, CLAIM_NAME) ? NULL : name;
+    return lacks_name(r, &c) ? NULL : name;
 }
 
 const char *registry_name_holder(const struct registry *r, const char *name, const char *address, const char *source)
@@ -235,15 +241,8 @@ bool registry_admit_claim(const struct registry *r, const struct instance_spec *
 
 static void review(struct registry *r, enum claim_key key, const char *text)
 {
-    FOR_EACH_CLAIM (part, r, key, text) {
+    FOR_EACH_CLAIM (part, r, key, text)
         list_move(&r->hosts.changed_claims, &part->claim->changed);
-        r->hosts.n_reviews++;
-    }
-}
-
-uint64_t registry_claim_changes(const struct registry *r)
-{
-    return r->hosts.n_reviews;
 }
 
 void registry_review_name(struct registry *r, const char *folded)
@@ -350,10 +349,27 @@ const struct host_claim *registry_changed_claim(const struct registry *r)
     return list_entry(&r->hosts.changed_claims, r->hosts.changed_claims.next, offsetof(struct host_claim, changed));
 }
 
+/* Reports the services of the instances that state a name. */
+static void touch_claimants(struct registry *r, const char *name)
+{
+    struct registry_cursor walk;
+    registry_walk(r, NULL, &walk);
+    registry_walk_host(&walk, name);
+    while (registry_walk_service(&walk) != NULL)
+        for (struct instance *i; (i = registry_walk_instance(&walk)) != NULL;)
+            if (label_equal(cstr_or_empty(attribute_text(i->spec, ATTRIBUTE_HOST_NAME)), name))
+                service_touch(r, i->service, true);
+    registry_walk_end(&walk);
+}
+
 void registry_pop_changed_claim(struct registry *r)
 {
     struct host_claim *c = CONTAINER_OF(r->hosts.changed_claims.next, struct host_claim, changed);
     list_remove(&c->changed);
+    bool had_name = c->had_name;
+    c->had_name = c->n_instances > 0 && !lacks_name(r, c);
+    if (c->had_name != had_name)
+        touch_claimants(r, c->parts[CLAIM_NAME].text);
     if (c->n_instances > 0)
         return;
     map_remove(&r->hosts.by_invitation, &c->node);

@@ -25,6 +25,7 @@ struct host_claim {
     struct list changed;
     uint32_t rank;                 /* ATTRIBUTE_HOST_RANK */
     uint32_t n_instances, n_alive; /* An instance is alive unless it is drained, or silent and unhealthy. */
+    bool had_name;                 /* At its last review. This only detects a change. */
     char token[AUTHOR_SIZE];       /* For all tokens of an invitation, host-NAME. */
     char source[KEEPER_MAX + 1];   /* client_host.address */
 };
@@ -53,8 +54,6 @@ const struct host_claim *registry_next_claim(const struct registry *r, const str
 const struct host_claim *registry_changed_claim(const struct registry *r);
 void registry_pop_changed_claim(struct registry *r);               /* Frees that claim if it has no instance. */
 void registry_review_name(struct registry *r, const char *folded); /* Makes the claims to a name count as changed. */
-/* Returns a count that increases when a change of an instance may give a name or an address to another host. */
-uint64_t registry_claim_changes(const struct registry *r);
 
 /* The rest is for the registry. */
 void host_claim_update(struct registry *r, const struct instance *i);

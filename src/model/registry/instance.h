@@ -273,6 +273,12 @@ bool instance_has_passed_since_drain(const struct instance *i);
 /* Returns whether this node has accepted or refused a renewal of the instance since the previous call. */
 bool instance_take_heard(struct instance *i);
 
+/* The index of a blocking query's response. Private to the HTTP API; see http_current_index. */
+struct blocking_index {
+    uint64_t value;   /* The highest that a client may have. */
+    bool is_outdated; /* The response may have changed since. */
+};
+
 struct service {
     struct map_node node; /* In registry->services, keyed by normalized name. */
     const char *name;     /* Spelled as it was first registered or configured. */
@@ -292,6 +298,7 @@ struct service {
     uint32_t check_changes; /* Increases when the status or output of a check changes, even without a revision. */
     uint64_t revision;      /* Revision of the latest change to any of its instances. */
     void *publish;          /* Private to the publisher. */
+    struct blocking_index index;
 };
 
 /* Counts the checks that apply to the instance, whichever node runs them: its own, or else that of its service. */

@@ -36,6 +36,8 @@ struct registry {
     void *lend_arg;
     registry_names_fn *names; /* May be NULL. */
     const void *names_arg;
+    registry_observer_fn *observer; /* May be NULL. */
+    void *observer_arg;
     struct client_hosts hosts;
     struct index_bucket *by_host[HOST_BUCKETS]; /* See index.h. Each may be NULL. */
     struct index_bucket *unwell;

@@ -181,6 +181,10 @@ void registry_set_host(struct registry *r, const char *node, const struct buf *a
  * registry itself counts only for the name of each service. */
 typedef bool registry_names_fn(const void *arg, const struct instance *i);
 void registry_set_names(struct registry *r, registry_names_fn *fn, const void *arg);
+/* Sets a function, or NULL, for the changes of a service that have no EFFECT_CHANGE: a check's status that is not
+ * stored, the reason for a drain and, with `is_catalog`, the name of a host. It must not call the registry. */
+typedef void registry_observer_fn(void *arg, struct service *s, bool is_catalog);
+void registry_set_observer(struct registry *r, registry_observer_fn *fn, void *arg);
 /* Sets the nodes of the cluster. The list is borrowed, and may be NULL. */
 void registry_set_nodes(struct registry *r, const struct node_list *nodes);
 const struct node_list *registry_nodes(const struct registry *r);

@@ -156,7 +156,7 @@ enum http_outcome consul_catalog_services(struct http_call *call)
 {
     static const struct http_list_kind kind = {
         .bracket = '{', .service = next_service, .instance = list_tags, .last = close_tags};
-    uint64_t index = http_index(call->server, call->server->catalog_revision);
+    uint64_t index = http_current_index(call->server, &call->server->catalog_index, call->server->catalog_revision);
     return consul_list_when_changed(call, TOPIC_CATALOG, index, &kind);
 }
 
@@ -221,13 +221,16 @@ static void list_servers(struct http_call *call, struct json *j)
 enum http_outcome consul_catalog_nodes(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .first = list_servers, .instance = list_node};
-    const struct http_server *s = call->server;
+    struct http_server *s = call->server;
+    struct blocking_index *index = &s->node_index;
     uint64_t revision = s->node_revision;
-    if (!http_is_allowed(call, RIGHT_READ, NULL)) /* Any instance may be the first or last that it sees on a node. */
+    if (!http_is_allowed(call, RIGHT_READ, NULL)) { /* Any instance may be the first or last that it sees on a node. */
+        index = &s->some_nodes_index;
         revision = MAX(revision, s->catalog_revision);
+    }
     if (s->nodes != NULL)
         revision = MAX(revision, s->nodes->revision);
-    return consul_list_when_changed(call, TOPIC_CATALOG, http_index(s, revision), &kind);
+    return consul_list_when_changed(call, TOPIC_CATALOG, http_current_index(s, index, revision), &kind);
 }
 
 /* catalog/node-services has an array of services where catalog/node has an object. */

@@ -28,8 +28,6 @@ enum http_outcome consul_list_instances(struct http_call *call, const struct htt
 struct service *consul_next_pass(struct http_call *call, struct json *j);
 /* Returns true if the current pass must list the instance. Without ?near, that is every instance. */
 bool consul_is_in_pass(const struct http_call *call, const struct instance *i);
-/* Returns the nonzero X-Consul-Index of a service, which is NULL if unknown. */
-uint64_t consul_index(const struct http_server *s, const struct service *service);
 const char *consul_status(enum check_status status); /* "passing", "warning" or "critical" */
 /* Returns CHECK_CRITICAL exactly if the name lacks the instance. That is the name of ?tag, or of a tag of the
  * instance that ?filter asks for, or else the service's. */

@@ -58,13 +58,6 @@ enum http_outcome consul_list_when_changed(struct http_call *call, enum http_top
     return http_list_respond(call);
 }
 
-uint64_t consul_index(const struct http_server *s, const struct service *service)
-{
-    if (service == NULL || service->revision == 0)
-        return http_index(s, s->removal_revision);
-    return http_index(s, service->revision);
-}
-
 /* There are no network coordinates, so ?near distinguishes only the named node, whose instances the first pass lists,
  * from all others. */
 bool consul_is_in_pass(const struct http_call *call, const struct instance *i)
@@ -92,7 +85,7 @@ struct service *consul_next_pass(struct http_call *call, struct json *j)
 enum http_outcome consul_list_instances(struct http_call *call, const struct http_list_kind *kind)
 {
     struct service *s = registry_service(call->server->deps->registry, call->args[0]);
-    uint64_t index = consul_index(call->server, s);
+    uint64_t index = http_service_index(call->server, s);
     uint64_t version = http_cache_version(s, index);
     struct json ignored;
     if (http_wait_if_unchanged(call, TOPIC_SERVICE, call->args[0], index))

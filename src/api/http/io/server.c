@@ -117,10 +117,18 @@ static void on_reply(void *arg, const struct effect *reply)
     exchange_run(x, reply, false);
 }
 
+/* Called for a change that has no revision. `service` may be NULL. */
+static void on_touch(void *arg, struct service *service, bool is_catalog)
+{
+    struct httpd *h = arg;
+    http_server_touch(&h->server, service, is_catalog);
+    http_waiters_changed(&h->waiters, service != NULL ? service->folded : "", is_catalog);
+}
+
 void httpd_nodes_changed(struct httpd *h)
 {
     h->server.generation++;
-    http_waiters_changed(&h->waiters, "", true); /* No service has changed, but the catalog has. */
+    http_server_review(&h->server, on_touch, h);
 }
 
 void httpd_change(struct httpd *h, const struct registry_change *x)
@@ -133,9 +141,11 @@ void httpd_change(struct httpd *h, const struct registry_change *x)
 void httpd_setting_changed(struct httpd *h, const struct registry_setting *setting)
 {
     char service[SERVICE_NAME_MAX + 1];
-    if (setting->kind == SETTING_TOKEN) /* It may reserve the name of a host. */
+    if (setting->kind == SETTING_TOKEN) { /* It may reserve the name of a host. */
         h->server.generation++;
-    http_waiters_changed(&h->waiters, setting_service(setting, service), false);
+        h->server.node_index.is_outdated = h->server.some_nodes_index.is_outdated = true;
+    }
+    http_waiters_changed(&h->waiters, setting_service(setting, service), setting->kind == SETTING_TOKEN);
 }
 
 /* ── hosts that use the same Consul ID ── */
@@ -278,6 +288,7 @@ int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct er
     }
 
     h->last_id = core_add_reply_handler(deps->core, on_reply, h); /* returns the base for this module's request IDs */
+    registry_set_observer(parts->registry, on_touch, h);
     *out = h;
     return 0;
 }
@@ -287,6 +298,7 @@ void httpd_free(struct httpd *h)
     if (h == NULL)
         return;
 
+    registry_set_observer(h->server.deps->registry, NULL, NULL);
     listeners_fini(&h->listeners);
     LIST_FOR_EACH (struct exchange, exchange, &h->exchanges, link)
         exchange_drop(exchange); /* MHD cannot stop with suspended connections */
@@ -320,6 +332,7 @@ void httpd_configure(struct httpd *h, const struct module_settings *settings)
     h->server.datacenter = h->config->datacenter;
     h->server.has_agent_per_host = h->config->agent_per_host != AGENT_PER_HOST_NO;
     h->server.are_guests_local = h->config->agent_per_host == AGENT_PER_HOST_AUTO && h->server.nodes == NULL;
+    http_server_review(&h->server, on_touch, h);
     httpd_set_tokens(h, h->server.tokens); /* Client certificates are verified again. */
 }
 

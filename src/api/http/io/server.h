@@ -62,7 +62,7 @@ void httpd_finish(struct httpd *h);
  * reported to watchers. */
 void httpd_change(struct httpd *h, const struct registry_change *change);
 void httpd_setting_changed(struct httpd *h, const struct registry_setting *setting); /* wakes the event streams */
-void httpd_nodes_changed(struct httpd *h); /* wakes the blocking queries that list nodes */
+void httpd_nodes_changed(struct httpd *h); /* wakes the blocking queries that show the change */
 /* Closes connections whose deadline has passed, schedules the requests whose wait has ended (unless the server is
  * paused), and lets libmicrohttpd send the responses that are ready. Call it after core_tick. */
 void httpd_flush(struct httpd *h);

@@ -94,7 +94,7 @@ enum http_outcome api_service(struct http_call *call)
     static const struct http_list_kind kind = {
         .bracket = '{', .first = open_service, .instance = write_instance, .last = close_service};
     struct service *s = registry_service(call->server->deps->registry, call->args[0]);
-    uint64_t index = consul_index(call->server, s);
+    uint64_t index = http_service_index(call->server, s);
     struct json j;
     if (http_wait_if_unchanged(call, TOPIC_SERVICE, call->args[0], index))
         return HTTP_WAIT;

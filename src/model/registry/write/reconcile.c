@@ -232,6 +232,7 @@ void entry_reconcile(struct registry *r, struct entry *e, uint64_t now_ms, struc
         entry_grant_grace(r, e, out);
     if (e->pending == NULL)
         start_next_change(r, e, now_ms, out);
+    checks_report_statuses(r, e);
     entry_release_expired_block(e, now_ms);
     if (is_unused(e, now_ms))
         entry_discard(r, e);

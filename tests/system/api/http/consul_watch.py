@@ -17,9 +17,10 @@ def read(s, path, token=None, host=None):
 class Watch:
     """Reads a path, and sends the blocking query for its next change."""
 
-    def __init__(self, s, path, token=None):
+    def __init__(self, s, path, token=None, index=None):
         self.path, self.token = path, token
         self.index, self.before = read(s, path, token)
+        self.index = index or self.index
         self.connection = http.client.HTTPConnection(s.http, timeout=TIMEOUT_S)
         self.connection.request("GET", f"/v1/{path}{'&' if '?' in path else '?'}index={self.index}",
                                 headers={"X-Consul-Token": token} if token else {})
