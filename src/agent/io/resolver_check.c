@@ -15,7 +15,7 @@
 #include "platform/net/dns_socket.h"
 #include "platform/sys/random.h"
 
-#define RESOLVER_DIR ROLLCALL_CONFIG_DIR "/resolver/" /* See setup/local_resolver.sh. */
+#define RESOLVER_DIR ROLLCALL_CONFIG_DIR "/resolver/" /* See setup/resolver/local_resolver.sh. */
 #define DOMAIN_LINE  "\ndomain "
 #define FILE_MAX     16384
 

@@ -14,7 +14,7 @@
 #include "model/registry/change.h"
 #include "model/registry/private.h"
 
-#define INVITED   "host-" /* The prefix of an invitation's tokens; see setup/tokens.sh. */
+#define INVITED   "host-" /* The prefix of an invitation's tokens; see setup/cluster/tokens.sh. */
 #define AHEAD_MAX 8       /* No claim waits behind this many, which keeps lookups short. */
 #define FLOOD_MAX 64      /* The nodes may disagree on a name for which one token has this many competing claims. */
 

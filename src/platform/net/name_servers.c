@@ -126,7 +126,7 @@ static bool is_systemd_resolved(const struct forward_server *s)
     return !s->is_v6 && memcmp(s->address, (const uint8_t[]){127, 0, 0, 53}, 4) == 0;
 }
 
-/* The marked lines of RESOLVED_DROP_IN; see setup/resolved.sh. A file that has none has no effect here. */
+/* The marked lines of RESOLVED_DROP_IN; see setup/resolver/resolved.sh. A file that has none has no effect here. */
 struct resolved_marks {
     bool is_marked;
     bool hides_links;          /* RESOLVED_FILE lacks the servers of systemd-networkd. */

@@ -13,20 +13,21 @@ from source_tree import source_path
 NEW_MOUNTS = 0x20000  # CLONE_NEWNS
 STATUS = """'{"domain_0":"service.local"}'"""
 PLAN = f"""
-for part in "$0"/{{base,local_resolver,resolver*}}.sh; do . "$part"; done
+eval "$(sed '/^read_arguments "/,$d' "$0")"
 servers=("$@")
 name_servers=("$loopback_address" "${{container_addresses[@]}}")
 plan_resolver {STATUS}
 """
 
 
-def generate(parts, servers, upstream):
+def generate(servers, upstream, release=None):
     """Returns the addresses that the resolver adds to the host, the host's resolv.conf, and the configuration.
-    `parts` is the directory of the set-up shell. `upstream` is the host's name server, or its whole resolv.conf."""
+    `upstream` is the host's name server, or its whole resolv.conf."""
+    script = pathlib.Path(release or os.path.dirname(os.environ["ROLLCALL"])) / "rollcall-resolver"
     original = upstream if "\n" in upstream else f"nameserver {upstream}\n"
 
     def run(commands):
-        command = ["bash", "-c", PLAN + commands, parts, *servers]
+        command = ["bash", "-c", PLAN + commands, script, *servers]
         return subprocess.run(command, input=original, stdout=subprocess.PIPE, text=True, check=True).stdout
 
     return (run('echo "${container_addresses[@]}"').split(), run("with_block <(cat)"),
@@ -59,8 +60,7 @@ class LocalResolver(StubResolver):
     With `release`, a directory of tests/lib/old_release, that release sets the host up and runs the resolver."""
 
     def __init__(self, directory, servers, upstream, release=None):
-        parts = f"{release}/source/src/cli/setup" if release else source_path("src/setup")
-        self.addresses, resolv_conf, config = generate(parts, servers, upstream)
+        self.addresses, resolv_conf, config = generate(servers, upstream, release)
         super().__init__(directory, resolv_conf)
         self.server = Server(config=config, dev=False, dns=None, registry=None, http=None,
                              options={"forward.upstreams": self.directory / "resolv.conf"}, programs=release)

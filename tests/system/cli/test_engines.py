@@ -109,7 +109,7 @@ def test_the_resolvers_addresses_keep_an_internal_network_closed(make_host):
         return addresses(output) == [ADDRESS]
 
     def omits_loopback():
-        script = (f'ask_docker() {{ docker "$@"; }}; . {source_path("src/setup/docker_networks.sh")}; '
+        script = (f'ask_docker() {{ docker "$@"; }}; . {source_path("src/setup/resolver/docker_networks.sh")}; '
                   "must_omit_loopback_address && echo yes")
         return host.shell(f"bash -c {shlex.quote(script)}", check=False) == "yes\n"
 

@@ -141,7 +141,7 @@ def test_consuls_client_needs_no_address(boot):
 
 def start_resolver(host, servers):
     """Does what `join --resolver` does under systemd."""
-    _, resolv_conf, config = generate(source_path("src/setup"), [s.address for s in servers], "127.0.0.99")
+    _, resolv_conf, config = generate([s.address for s in servers], "127.0.0.99")
     host.path("/etc/resolv.conf").write_text(resolv_conf)
     host.path("/run/resolver.conf").write_text(config)
     host.run("install -d /var/lib/rollcall-resolver; "

@@ -1,51 +1,9 @@
-# Generates the configuration of this host's cluster node, clients and agent. Each apply_ function writes its files, and
+# Generates the configuration of this host's cluster node, and runs it. Each apply_ function writes its files, and
 # restarts or reloads only what they affect.
 
-main_config=$etc/rollcalld.conf
-node_config=$etc/conf.d/cluster.conf
-pause_config=$etc/conf.d/zz-cluster-init.conf # see pause_standalone
-client_config=$etc/client.conf.d/cluster.conf
-agent_drop_in=rollcall-agent.service.d/cluster.conf
-refresh_unit=rollcall-cluster-refresh
 was_open=$state/was-open # rollcalld remembers that it was closed, which `leave` must undo
 restoring=$state/restoring # the backup of an unfinished `init --restore`; DNS is closed to other hosts meanwhile
 replace_request=/run/rollcall/replace # see ExecReload in rollcalld.service
-
-# ── the operator's settings ──
-
-# setting SECTION KEY [DEFAULT]: prints the value that rollcalld would use without this script's files.
-# `rollcalld --show-config` cannot tell, because the operator's files may be valid only together with those.
-setting() {
-    local files=(/dev/null) file
-    for file in "$main_config" "$etc"/conf.d/*.conf; do
-        [ ! -e "$file" ] || [ "$file" = "$node_config" ] || [ "$file" = "$pause_config" ] || files+=("$file")
-    done
-    awk -v section="[$1]" -v key="$2" -v value="${3:-}" '
-        { sub(/(^|[ \t])[#;].*/, ""); gsub(/^[ \t]+|[ \t\r]+$/, "") }
-        /^\[/ { gsub(/[ \t]/, ""); current = $0 }
-        current == section && $0 ~ "^" key "[ \t]*=" { sub(/^[^=]*=[ \t]*/, ""); value = $0 }
-        END { print value }' "${files[@]}"
-}
-
-server_state_dir() { setting server state_dir /var/lib/rollcall; }
-
-# Refuses to override a setting that the operator has chosen.
-check_settings() {
-    local pair conflicts=''
-    for pair in registry.tls_{cert,key,ca,mode} etcd.{endpoints,prefix,node,address,tls,user,{ca,cert,key}_file}; do
-        [ -z "$(setting "${pair%.*}" "${pair#*.}")" ] || conflicts+="${conflicts:+, }[${pair%.*}] ${pair#*.}"
-    done
-    if [ -n "$conflicts" ]; then
-        fail "the cluster sets $conflicts itself; remove those lines from $main_config or $etc/conf.d," \
-            "and repeat the command without reloading rollcalld"
-    fi
-    if [[ $(setting access anonymous) =~ (^| )(write=|admin) ]]; then
-        fail "[access] anonymous would let anyone on the network write; remove that right, and use tokens"
-    fi
-    if [ -n "$(setting etcd import)$(setting etcd export)" ] && [ ! -e "$node_config" ]; then
-        confirm "[etcd] import and export will use the cluster's etcd instead of the present one."
-    fi
-}
 
 # add_listener LIST ADDRESS PORT: prints the list, with the endpoint added unless the list covers it.
 add_listener() {
@@ -58,8 +16,6 @@ add_listener() {
         echo "${1:+$1, }$wanted"
     fi
 }
-
-# ── the node ──
 
 print_node_config() {
     local dns registry
@@ -215,134 +171,4 @@ as_own_admin() { ask_socket "$run/private/socket" "$tmp/own.token" "$@"; }
 grant_own_tokens() {
     grant_tokens as_own_admin server "$name"
     install_credentials
-}
-
-# ── clients ──
-
-print_client_config() {
-    local token=host preferred=("${servers[@]}") directory=''
-    [ "$role" != server ] || token='admin'
-    [ "$role" != node ] || preferred=("$address" "${servers[@]}")
-    cat <<END
-$generated
-[client]
-server = $(endpoints '' "$registry_port" "${preferred[@]}")
-tls_ca = $state/ca.pem
-token_file = $state/$token.token
-END
-    ! runs_node || directory=$(setting registry services_dir)
-    [ -n "$directory" ] || [ -e "$state/routable-only" ] || return 0
-    printf '\n[agent]\n'
-    [ -z "$directory" ] || echo "services = $directory"
-    [ ! -e "$state/routable-only" ] || echo 'routable_only = yes'
-}
-
-# Every host has the same bridge addresses. A host that is a member already keeps registering them.
-choose_routable_only() {
-    has_identity || put "$state/routable-only" 644 <<<yes
-}
-
-# `leave` starts these again, with the settings that the host had before.
-enabled_clients=$state/enabled-clients
-note_enabled_clients() {
-    local unit
-    ! has_identity || return 0
-    note_change
-    (umask 022 && mkdir -p "$state")
-    for unit in rollcall-agent rollcall-virtual; do
-        ! systemctl --quiet is-enabled $unit || echo $unit
-    done >"$enabled_clients"
-}
-
-apply_clients() {
-    print_client_config | put "$client_config" 644
-    [ "$role" != server ] || put_unit $agent_drop_in <<END
-$generated
-[Service]
-# The token in client.conf has admin rights on a server.
-Environment=ROLLCALL_TOKEN_FILE=$state/host.token
-END
-    when_changed agent "$client_config" "$state/ca.pem" "$state/host.token" -- systemctl try-restart rollcall-agent
-    when_changed virtual "$client_config" "$state/ca.pem" -- systemctl try-restart rollcall-virtual
-}
-
-start_agent() {
-    apply_clients
-    start_unit rollcall-agent
-}
-
-# ── following the servers ──
-
-refresh_interval_s=60
-two_refreshes_s=$((2 * refresh_interval_s + 30)) # with time for the commands themselves
-
-start_refresh_timer() {
-    put_unit $refresh_unit.service <<END
-$generated
-[Unit]
-Description=Update the list of rollcall servers
-Documentation=man:rollcall-cluster(8)
-ConditionFileIsExecutable=$bin/rollcall-cluster
-
-[Service]
-Type=oneshot
-ExecStart=$bin/rollcall-cluster refresh
-TimeoutStartSec=5min
-SyslogLevel=notice
-LogLevelMax=notice
-END
-    put_unit $refresh_unit.timer <<END
-$generated
-[Timer]
-OnActiveSec=$refresh_interval_s
-OnUnitInactiveSec=$refresh_interval_s
-AccuracySec=1
-
-[Install]
-WantedBy=timers.target
-END
-    start_unit $refresh_unit.timer
-}
-
-# Other hosts learn the servers from the etcd endpoints of a server's node, which any token may read.
-load_servers_from_node() {
-    local found=() each
-    for each in $(as_host --json status cluster | json_strings endpoint); do
-        each=$(address_of "$each")
-        [[ $each =~ ^$address_pattern$ ]] || fail "a server reports an etcd endpoint that is not an address"
-        found+=("$each")
-    done
-    [ ${#found[@]} -gt 0 ] || fail "no server responds at ${servers[*]}; use: sudo rollcall cluster refresh ADDRESS"
-    order_servers "${found[*]}"
-}
-
-# Brings the files and services of a host that has joined in line with `servers`. It starts nothing that is stopped.
-apply_servers() {
-    save_servers "$EPOCHSECONDS"
-    if runs_node && is_active rollcalld; then
-        apply_node
-    elif runs_node; then
-        configure_node
-    fi
-    apply_clients
-    refresh_resolver
-}
-
-apply_all() {
-    if [ "$role" = server ]; then
-        apply_etcd
-        wait_for_quorum
-    fi
-    apply_servers
-    ! runs_node || wait_for_node
-}
-
-remove_clients() {
-    if [ -e "$units/$refresh_unit.timer" ]; then
-        quietly systemctl disable --now $refresh_unit.timer
-    fi
-    [ ! -e "$client_config" ] || quietly systemctl disable --now rollcall-agent
-    [ ! -e "$client_config" ] || quietly systemctl disable --now rollcall-virtual
-    rm -f "$units/$refresh_unit".{timer,service} "$units/$agent_drop_in" "$client_config"
-    systemctl daemon-reload
 }

@@ -22,36 +22,7 @@ old_link_name=rollcall0 # up to 3.0.0
 loopback_address=127.0.0.80
 container_addresses=(169.254.80.53 169.254.80.54 169.254.80.55)
 
-# ── what it forwards ──
-
-uses_own_server=''
-served_domains=()
-resolver_domains=()   # the served ones, and then those that the servers forward
-resolver_upstreams=() # the DNS listeners of the servers, as ADDRESS:PORT
-
-# Prints the first DNS listener in the status of this host's server.
-own_listener() { # STATUS
-    local first
-    first=$(json_strings dns_listen <<<"$1" | cut -d , -f 1)
-    first=${first/#0.0.0.0:/127.0.0.1:}
-    echo "${first/#\[::\]:/[::1]:}"
-}
-
-# Sets the variables above from a server's status.
-plan_resolver() { # STATUS
-    local each domain_pattern='[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*'
-    mapfile -t resolver_domains < <(json_strings '\(forwarded_\)\?domain_[0-9]*' <<<"$1" | grep -xE "$domain_pattern")
-    mapfile -t served_domains < <(json_strings 'domain_[0-9]*' <<<"$1" | grep -xE "$domain_pattern")
-    [ ${#resolver_domains[@]} -gt 0 ] || fail "the server reports no domain"
-    resolver_upstreams=()
-    if [ "$role" = server ] || [ "$role" = node ] || [ ${#servers[@]} -eq 0 ]; then
-        uses_own_server=yes
-        resolver_upstreams=("$(own_listener "$1")")
-    fi
-    for each in $(other_servers); do
-        resolver_upstreams+=("$(endpoint "$each" 53)")
-    done
-}
+# ── its files ──
 
 # rollcalld recognises the local resolver by its domain, and then has other defaults; see nameserver/forward/options.c.
 print_resolver_config() { # ADDRESS...
@@ -98,64 +69,6 @@ configure_local_resolver() {
     quietly rollcalld -t -c "$tmp/resolver.conf" -o server.user=root
     put "$resolver_config" 644 <"$tmp/resolver.conf"
     print_relay_routes | put "$relay_routes" 644
-}
-
-# ── probes ──
-
-a_in_internet='\0\1\0\1' soa_in_internet='\0\6\0\1' txt_in_chaos='\0\20\0\3'
-opt_record='\0\0\51\2\0\0\0\0\0\0\0'
-ede_prohibited='00 0f 00 .. 00 12' # the EDNS option in hexadecimal (RFC 8914 section 4.19)
-
-# query_dns ENDPOINT NAME TYPE_AND_CLASS [COMMAND...]: prints the response in wire format, or fails after a second.
-# Sends the query from within the command, if there is one. A host may lack dig.
-query_dns() {
-    local label query='id\1\0\0\1\0\0\0\0\0\1'
-    for label in ${2//./ }; do
-        query+=$(printf '\\%03o%s' ${#label} "$label")
-    done
-    # shellcheck disable=SC2016,SC2059 # The inner shell expands them, and the query consists of escapes.
-    printf "$query\\0$3$opt_record" | "${@:4}" bash -c 'exec 3<>"$0" && dd >&3 && timeout 1 dd count=1 <&3' \
-        "/dev/udp/$(address_of "$1")/${1##*:}" 2>/dev/null
-}
-
-responds() { # ADDRESS [COMMAND...]
-    for _ in 1 2 3; do
-        ! query_dns "$1:53" localhost "$a_in_internet" "${@:2}" >/dev/null || return 0
-    done
-    return 1
-}
-
-# Bypasses the local resolver, whose stale responses would hide an outage.
-any_server_responds() {
-    local each
-    for each in "${resolver_upstreams[@]}" "${resolver_upstreams[@]}"; do
-        ! query_dns "$each" "${resolver_domains[0]}" "$soa_in_internet" >/dev/null || return 0
-    done
-    return 1
-}
-
-# Asks the first server that is up. If there is none, the previous decision stands.
-is_refused_by_servers() { # DOMAIN
-    local each
-    for each in "${resolver_upstreams[@]}"; do
-        query_dns "$each" "${resolver_domains[0]}" "$soa_in_internet" >/dev/null || continue
-        [[ $(query_dns "$each" "$1" "$soa_in_internet" | od -An -v -t x1 | xargs) =~ $ede_prohibited ]]
-        return
-    done
-    ! grep -qsixF "domain $1" "$relay_routes"
-}
-
-# By default, the servers forward only for their own subnets. Elsewhere, a route to them would take names away.
-drop_refused_domains() {
-    local each kept=("${resolver_domains[0]}")
-    for each in "${resolver_domains[@]:1}"; do
-        if is_refused_by_servers "$each"; then
-            say "The domain $each stays with this host's own name servers; see [forward] allow on the servers."
-        else
-            kept+=("$each")
-        fi
-    done
-    resolver_domains=("${kept[@]}")
 }
 
 # ── the units ──

@@ -1,0 +1,135 @@
+# refresh: follows changes of the servers. A timer runs it on every host.
+
+refresh_unit=rollcall-cluster-refresh
+refresh_interval_s=60
+two_refreshes_s=$((2 * refresh_interval_s + 30)) # with time for the commands themselves
+
+start_refresh_timer() {
+    put_unit $refresh_unit.service <<END
+$generated
+[Unit]
+Description=Update the list of rollcall servers
+Documentation=man:rollcall-cluster(8)
+ConditionFileIsExecutable=$bin/rollcall-cluster
+
+[Service]
+Type=oneshot
+ExecStart=$bin/rollcall-cluster refresh
+TimeoutStartSec=5min
+SyslogLevel=notice
+LogLevelMax=notice
+END
+    put_unit $refresh_unit.timer <<END
+$generated
+[Timer]
+OnActiveSec=$refresh_interval_s
+OnUnitInactiveSec=$refresh_interval_s
+AccuracySec=1
+
+[Install]
+WantedBy=timers.target
+END
+    start_unit $refresh_unit.timer
+}
+
+# Other hosts learn the servers from the etcd endpoints of a server's node, which any token may read.
+load_servers_from_node() {
+    local found=() each
+    for each in $(as_host --json status cluster | json_strings endpoint); do
+        each=$(address_of "$each")
+        [[ $each =~ ^$address_pattern$ ]] || fail "a server reports an etcd endpoint that is not an address"
+        found+=("$each")
+    done
+    [ ${#found[@]} -gt 0 ] || fail "no server responds at ${servers[*]}; use: sudo rollcall cluster refresh ADDRESS"
+    order_servers "${found[*]}"
+}
+
+# Brings the files and services of a host that has joined in line with `servers`. It starts nothing that is stopped.
+apply_servers() {
+    save_servers "$EPOCHSECONDS"
+    if runs_node && is_active rollcalld; then
+        apply_node
+    elif runs_node; then
+        configure_node
+    fi
+    apply_clients
+    refresh_resolver
+}
+
+apply_all() {
+    if [ "$role" = server ]; then
+        apply_etcd
+        wait_for_quorum
+    fi
+    apply_servers
+    ! runs_node || wait_for_node
+}
+
+# New endpoints would replace the node's process, and the cluster would take the new one for a node that has returned.
+check_not_removed() {
+    if ! is_among "$address" "${servers[*]}"; then
+        fail "this server is no longer a member; run sudo rollcall cluster leave here, or replace on another server"
+    fi
+}
+
+follow_servers() {
+    if [ "$role" = server ]; then
+        need_quorum
+        load_servers_from_etcd
+        check_not_removed
+    else
+        load_servers_from_node
+    fi
+    apply_servers
+}
+
+# Prints a checksum of what a refresh reads and writes, with few processes. Fails if a server does not respond.
+refresh_sum() {
+    local status file files=()
+    status=$(as_host status --json) || return
+    ! runs_node || status+=$(ask_own_node status --json) || return
+    for file in "$script" "$main_config" "$etc"/conf.d/* "$client_config" "$state"/* "$resolver_dir"/*; do
+        [ ! -f "$file" ] || files+=("$file")
+    done
+    grep -oE '"(endpoint|dns_listen|(forwarded_)?domain_[0-9]+)":"[^"]*"' <<<"$status" | cksum - "${files[@]}"
+}
+
+# The time and the refresh_sum of the last refresh that found nothing to do. It expires, because the sum cannot tell
+# whether that refresh has got the same replies.
+idle_refresh=$run/idle-refresh
+idle_refresh_max_s=1800
+
+is_refresh_redundant() { # SUM
+    local since sum
+    [ -r "$idle_refresh" ] || return
+    read -r -d '' since sum <"$idle_refresh" || :
+    [ "$sum" = "$1" ] && [ $((EPOCHSECONDS - since)) -lt $idle_refresh_max_s ]
+}
+
+command_refresh() {
+    local before sum=''
+    check_operands 0 1 ADDRESS
+    [[ ${operands[0]:-10.0.0.1} =~ ^$address_pattern$ ]] || usage_error "refresh: invalid address \"${operands[0]}\""
+    if [ -w "$state" ] && [ -z "${operands[*]}$with_resolver$is_dry_run" ]; then
+        load_identity
+        if [ "$role" != server ] && sum=$(refresh_sum 2>/dev/null) && is_refresh_redundant "$sum"; then
+            return
+        fi
+    fi
+    begin
+    load_identity
+    check_resolver_options
+    before=${servers[*]}
+    [ ${#operands[@]} -eq 0 ] || servers=("${operands[0]}")
+    if [ -n "$is_dry_run" ]; then
+        say "would ask ${servers[*]} for the list of servers, and apply it"
+        return
+    fi
+    follow_servers
+    [ "$role" != server ] || update_known_hosts 2>/dev/null || : # It needs a running node, which the rest does not.
+    if [ -n "$sum" ] && [ "$sum" = "$(refresh_sum 2>/dev/null)" ]; then
+        put "$idle_refresh" 600 <<<"$EPOCHSECONDS $sum"
+    fi
+    [ "${servers[*]}" = "$before" ] || say "The servers are now ${servers[*]}."
+    [ -z "$with_resolver" ] || ensure_resolver "the cluster"
+}
