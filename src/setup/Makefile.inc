@@ -1,8 +1,10 @@
-# The parts are joined in this order, so that the installed script needs no other file.
-setup_parts = \
+# The parts are joined in this order, so that an installed script reads no other file.
+setup_common_parts = \
 	$(srcdir)/src/setup/base.sh \
 	$(srcdir)/src/setup/files.sh \
 	$(srcdir)/src/setup/host.sh \
+	$(srcdir)/src/setup/arguments.sh
+setup_cluster_parts = \
 	$(srcdir)/src/setup/cluster/base.sh \
 	$(srcdir)/src/setup/cluster/identity.sh \
 	$(srcdir)/src/setup/cluster/client.sh \
@@ -14,6 +16,7 @@ setup_parts = \
 	$(srcdir)/src/setup/cluster/etcd.sh \
 	$(srcdir)/src/setup/cluster/node.sh \
 	$(srcdir)/src/setup/cluster/agent.sh \
+	$(srcdir)/src/setup/cluster/resolver.sh \
 	$(srcdir)/src/setup/cluster/standalone.sh \
 	$(srcdir)/src/setup/cluster/handover.sh \
 	$(srcdir)/src/setup/cluster/old_tokens.sh \
@@ -28,6 +31,8 @@ setup_parts = \
 	$(srcdir)/src/setup/cluster/renew.sh \
 	$(srcdir)/src/setup/cluster/remove.sh \
 	$(srcdir)/src/setup/cluster/leave.sh \
+	$(srcdir)/src/setup/cluster/main.sh
+setup_resolver_parts = \
 	$(srcdir)/src/setup/resolver/local_resolver.sh \
 	$(srcdir)/src/setup/resolver/servers.sh \
 	$(srcdir)/src/setup/resolver/resolv_conf.sh \
@@ -39,9 +44,12 @@ setup_parts = \
 	$(srcdir)/src/setup/resolver/enable.sh \
 	$(srcdir)/src/setup/resolver/disable.sh \
 	$(srcdir)/src/setup/resolver/upgrade.sh \
-	$(srcdir)/src/setup/main.sh
+	$(srcdir)/src/setup/resolver/main.sh
 EXTRA_DIST += src/setup
 bin_SCRIPTS = rollcall-cluster rollcall-resolver
 CLEANFILES += $(bin_SCRIPTS)
-$(bin_SCRIPTS): $(setup_parts) Makefile
-	$(AM_V_GEN)$(fill_paths) $(setup_parts) > $@.new && chmod +x $@.new && mv $@.new $@
+into_script = > $@.new && chmod +x $@.new && mv $@.new $@
+rollcall-cluster: $(setup_common_parts) $(setup_cluster_parts) Makefile
+	$(AM_V_GEN)$(fill_paths) $(setup_common_parts) $(setup_cluster_parts) $(into_script)
+rollcall-resolver: $(setup_common_parts) $(setup_resolver_parts) Makefile
+	$(AM_V_GEN)$(fill_paths) $(setup_common_parts) $(setup_resolver_parts) $(into_script)

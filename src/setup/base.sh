@@ -1,9 +1,9 @@
 #!/bin/bash
-# Shared helpers of rollcall-cluster(8), which sets up a cluster, and of rollcall-resolver(8), which sets up a host's
+# The start of rollcall-cluster(8), which sets up a cluster, and of rollcall-resolver(8), which sets up a host's
 # resolver. See docs/design/host-setup.md.
 #
-# The build joins the files of src/setup, from base.sh to main.sh, into one script with both names. This part has
-# the paths, the output, and the record of what this host is. Secrets travel only through files, pipes and builtins.
+# The build joins the files of this directory with those of cluster/ or resolver/. This part has the paths, the output
+# and the steps. Secrets travel only through files, pipes and builtins.
 set -euo pipefail
 shopt -s inherit_errexit nullglob
 export LC_ALL=C
@@ -11,21 +11,14 @@ umask 077
 
 etc=@sysconfdir@/rollcall
 units=/etc/systemd/system
-backups=/var/backups/rollcall
 run=/run/rollcall-cluster
 state=$etc/cluster
-stamps=$state/applied # see when_changed
+resolver_dir=$etc/resolver
+resolver_manager=$resolver_dir/owner # exists from the first change until the last is undone
 script=$(readlink -f "$0")
 bin=${script%/*}
 PATH=$bin:$PATH:@sbindir@:/usr/sbin:/sbin
-unset "${!ROLLCALLD_OPT_@}" "${!ETCDCTL_@}"
-unset https_proxy HTTPS_PROXY # etcdctl would reach the members through it.
-
-subject=cluster
-[[ ${0##*/} != *resolver* ]] || subject=resolver
-program="rollcall $subject"
-registry_port=5380 https_port=8501 client_port=2379 peer_port=2380
-generated='# Written by rollcall cluster, which overwrites any change.'
+unset "${!ROLLCALLD_OPT_@}"
 
 # ── output ──
 
@@ -132,14 +125,14 @@ need() { # PROGRAM PACKAGE
 
 # ── running a command ──
 
-tmp='' bundle='' # The bundle is a directory with the certificates and tokens of one host.
+tmp=''
 on_failure=:
 
-clean_up() {
+clean_up() { # [DIRECTORY]
     local status=$?
     trap '' HUP INT TERM PIPE
     [ $status -eq 0 ] || "$on_failure"
-    rm -rf "$tmp"
+    rm -rf "$@"
 }
 
 # Root's directory is in /run, which keeps keys off the disk even if the script is killed.
@@ -151,12 +144,11 @@ make_temporary_directory() {
         install -d -m 711 "$run"
     fi
     tmp=$(mktemp -d "$parent/rollcall-cluster.XXXXXX")
-    trap clean_up EXIT
+    trap 'clean_up "$tmp"' EXIT
     trap 'exit 1' HUP INT TERM PIPE
-    bundle=$tmp/bundle
-    mkdir "$bundle"
 }
 
+# A command calls this or the next function once it has validated its arguments.
 begin_without_systemd() {
     make_temporary_directory
     if has_identity && [ ! -w "$state" ]; then
@@ -168,8 +160,7 @@ begin_without_systemd() {
     flock -w 300 9 || fail "another rollcall cluster or resolver command is still running"
 }
 
-# Each command calls this once it has validated its arguments.
-begin() {
+begin_with_systemd() {
     begin_without_systemd
     [ -n "$is_dry_run" ] || systemctl show -P Version >/dev/null 2>&1 || fail "$command needs systemd"
 }

@@ -16,7 +16,8 @@ put() {
 }
 
 # when_changed NAME FILE... -- COMMAND...: runs the command unless it has succeeded with these contents before. A flag
-# in memory would be lost if the script were interrupted between writing a file and restarting its reader.
+# in memory would be lost if the script were interrupted between writing a file and restarting its reader. Each script
+# keeps these records in its directory $stamps.
 when_changed() {
     local stamp=$stamps/$1 sum
     shift

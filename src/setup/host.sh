@@ -2,7 +2,6 @@
 
 # ── names and addresses ──
 
-name_pattern='[a-z0-9]([a-z0-9-]{0,48}[a-z0-9])?'
 byte_pattern='(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])'
 address_pattern="(($byte_pattern\\.){3}$byte_pattern|[0-9a-f]{1,4}(:[0-9a-f]{0,4}){2,7})"
 
@@ -29,7 +28,7 @@ address_of() {
 # ── this host ──
 
 # The role is `server` (a node and an etcd member), `node` (a node without a member) or `host` (only clients).
-cluster_id='' name='' role='' address=''
+role='' address=''
 servers=() # the addresses of the servers, in the order in which this host uses them
 
 has_identity() { [ -e "$state/identity" ]; }
@@ -37,6 +36,7 @@ runs_node() { [ "$role" != host ]; }
 
 load_identity() {
     has_identity || fail "this host is not part of a cluster; start with init or join"
+    # shellcheck disable=SC2034 # Only rollcall-cluster needs the first two.
     read -r cluster_id name role address <"$state/identity"
     mapfile -t servers <"$state/servers"
     servers=("${servers[@]%% *}")
@@ -44,8 +44,11 @@ load_identity() {
 
 other_servers() { printf '%s\n' "${servers[@]}" | grep -vxF "$address" || :; }
 
+is_resolver_enabled() { [ -e "$resolver_manager" ]; }
+
 # ── the rollcall client ──
 
+registry_port=5380
 credentials=$state # the directory with this host's certificates and tokens
 
 # ask SERVERS TOKEN_NAME ARGUMENT...: runs the client independently of the operator's settings.
@@ -59,3 +62,5 @@ ask_own_node() { ask "$(endpoint "$address" "$registry_port")" host "$@"; }
 
 # json_strings NAME: prints the members with that name, which have no escapes. An application host may lack jq.
 json_strings() { grep -o "\"$1\":\"[^\"]*\"" | cut -d '"' -f 4 || :; }
+
+connects() { timeout 2 "${@:2}" bash -c ": <>/dev/tcp/${1%:*}/${1##*:}" 2>/dev/null; } # ENDPOINT [COMMAND...]

@@ -20,13 +20,13 @@ DRILL_SEED = 1
 DRILL_AT_ONCE = 5
 DRILL_BUILD = $(abs_builddir)
 .PHONY: drill
-drill: rollcalld rollcall rollcall-agent
+drill: rollcalld rollcall rollcall-agent rollcall-resolver
 	$(srcdir)/tests/soak/drill --programs "$(DRILL_BUILD)" --schedules $(DRILL_SCHEDULES) --seed $(DRILL_SEED) \
 		--at-once $(DRILL_AT_ONCE) $(DRILL_STEPS)
 
 # The same judges during upgrades. The last steps show that the upgraded site survives faults.
 .PHONY: drill-upgrade
-drill-upgrade: rollcalld rollcall rollcall-agent
+drill-upgrade: rollcalld rollcall rollcall-agent rollcall-resolver
 	$(srcdir)/tests/lib/old_release "$(OLD_RELEASE)"
 	for step in upgrade_standalone upgrade_cluster; do \
 		ROLLCALL_TEST_OLD_RELEASE="$(OLD_RELEASE)" $(srcdir)/tests/soak/drill --schedules $(DRILL_AT_ONCE) \

@@ -1,5 +1,14 @@
 # The paths and helpers that all parts of rollcall-cluster use.
 
+program='rollcall cluster'
+backups=/var/backups/rollcall
+stamps=$state/applied
+https_port=8501 client_port=2379 peer_port=2380
+generated='# Written by rollcall cluster, which overwrites any change.'
+
+unset "${!ETCDCTL_@}"
+unset https_proxy HTTPS_PROXY # etcdctl would reach the members through it.
+
 # Asks on the terminal, because standard input may carry an invitation.
 confirm() { # WARNING
     local answer=''
@@ -31,4 +40,17 @@ put_unit() {
 start_unit() {
     enable_unit "$1"
     activate_unit "$1"
+}
+
+bundle='' # a directory with the certificates and tokens of one host
+
+make_bundle() {
+    make_temporary_directory
+    bundle=$tmp/bundle
+    mkdir -p "$bundle"
+}
+
+begin() {
+    make_bundle
+    begin_with_systemd
 }

@@ -1,5 +1,8 @@
 # Writes the record of what this host is, and of the servers that it knows.
 
+cluster_id='' name=''
+name_pattern='[a-z0-9]([a-z0-9-]{0,48}[a-z0-9])?'
+
 # Prints this host's addresses, except for link-local ones such as that of veth-rollcall.
 own_addresses() { hostname -I | sed 's/169\.254\.[0-9.]* //g'; }
 

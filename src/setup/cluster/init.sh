@@ -14,9 +14,9 @@ check_shared_rights() {
 list_standalone_clients() {
     ask_standalone token list --json >"$tmp/tokens.json" 2>/dev/null || echo '[]' >"$tmp/tokens.json"
     jq -r --slurpfile tokens "$tmp/tokens.json" --arg own "$(own_addresses)" "$jq_authors"'
-        def is_this_host: test("^(unix:|127[.]|::1$)") or IN($own | splits(" "));
+        def is_own: test("^(unix:|127[.]|::1$)") or IN($own | splits(" "));
         def uses: $tokens[0][] | select(.revoked | not) | {token: .name, host: .clients[]?.address}
-            | select(.host | is_this_host | not);
+            | select(.host | is_own | not);
         ([uses] | group_by(.token) | INDEX(first.token)) as $uses_of |
         def users_of($token): $uses_of[$token // ""][]?.host;
         def holders: if is_remote then .host_address // users_of(token) // "another host" else "this host" end;

@@ -96,7 +96,7 @@ finish_joining() {
     [ ! -e "$own_instances" ] || step "hand this host's instances to the agent" hand_over_instances
     ! is_restoring || step "wait for the hosts and the check results, and then serve DNS to other hosts" open_dns
     ensure "start the timer that follows changes of the servers" start_refresh_timer
-    [ -z "$with_resolver" ] || ensure_resolver "the cluster"
+    [ -z "$with_resolver" ] || resolver_step start
 }
 
 # Fails unless a server accepts the token, or clearly rejects the invitation. A certificate that is only out of its
@@ -142,7 +142,7 @@ join_cluster() {
 
 command_join() {
     check_operands 0 1 FILE
-    make_temporary_directory
+    make_bundle
     # Read before locking, because the command at the other end of the pipe may hold the lock.
     if [ "${operands[0]:--}" != - ]; then
         [ -r "${operands[0]}" ] || fail "cannot read ${operands[0]}"

@@ -34,7 +34,7 @@ remove_node() {
 
 # The agent stops first, so that it can still deregister its instances.
 stop_services() {
-    ! is_resolver_enabled || step "restore the resolver" disable_resolver
+    ! is_resolver_enabled || step "restore the resolver" resolver_step stop
     step "stop the agent and the timer, and remove $client_config" remove_clients
     ! runs_node || step "run rollcalld as a standalone server again" remove_node
 }
@@ -85,8 +85,7 @@ current_other_servers() (
 
 leave_cluster() {
     local advice='' heirs='' clients unit
-    refuse_old_resolver
-    check_resolver_can_stop
+    ! is_resolver_enabled || resolver_step check-stop
     clients=$(cat "$enabled_clients" 2>/dev/null) || :
     if [ -e "$ca_key" ] || [ -e "$next_ca_key" ]; then
         heirs=$(current_other_servers)

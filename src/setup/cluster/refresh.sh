@@ -53,7 +53,7 @@ apply_servers() {
         configure_node
     fi
     apply_clients
-    refresh_resolver
+    ! is_resolver_enabled || resolver_step refresh
 }
 
 apply_all() {
@@ -88,7 +88,8 @@ refresh_sum() {
     local status file files=()
     status=$(as_host status --json) || return
     ! runs_node || status+=$(ask_own_node status --json) || return
-    for file in "$script" "$main_config" "$etc"/conf.d/* "$client_config" "$state"/* "$resolver_dir"/*; do
+    for file in "$script" "$bin/rollcall-resolver" "$main_config" "$etc"/conf.d/* "$client_config" "$state"/* \
+        "$resolver_dir"/*; do
         [ ! -f "$file" ] || files+=("$file")
     done
     grep -oE '"(endpoint|dns_listen|(forwarded_)?domain_[0-9]+)":"[^"]*"' <<<"$status" | cksum - "${files[@]}"
@@ -131,5 +132,5 @@ command_refresh() {
         put "$idle_refresh" 600 <<<"$EPOCHSECONDS $sum"
     fi
     [ "${servers[*]}" = "$before" ] || say "The servers are now ${servers[*]}."
-    [ -z "$with_resolver" ] || ensure_resolver "the cluster"
+    [ -z "$with_resolver" ] || resolver_step start
 }

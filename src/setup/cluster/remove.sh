@@ -92,7 +92,6 @@ command_remove() {
         say "$key is not part of the cluster, or has been removed already."
         [ -n "$is_dry_run" ] || handle_remains "$key"
     elif [ "$known_name" = "$name" ]; then
-        refuse_old_resolver
         leave_cluster
     else
         [ "$known_role" != host ] || confirm_shared_removal "$known_name"

@@ -248,8 +248,6 @@ check_set_up() { # MANAGER
     fi
 }
 
-connects() { timeout 2 "${@:2}" bash -c ": <>/dev/tcp/${1%:*}/${1##*:}" 2>/dev/null; } # ENDPOINT [COMMAND...]
-
 # Lookups do not show its absence, until the local resolver fails too. Without D-Bus, only root can ask systemd.
 check_relay() {
     [ $EUID -ne 0 ] || is_active "$relay_unit" ||

@@ -45,7 +45,6 @@ undo_resolver_and_relay() {
 
 command_disable() {
     check_operands 0 0
-    refuse_old_resolver
     if ! is_resolver_enabled; then
         say "The resolver is not enabled."
         return

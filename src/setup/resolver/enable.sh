@@ -28,7 +28,6 @@ unswitch_resolver() { restore_manager "$(cat "$resolver_manager")"; }
 
 # Runs the command unless it has succeeded for the present servers and domains.
 when_plan_changed() { # COMMAND...
-    local stamps=$resolver_dir
     echo "${resolver_upstreams[*]}, ${resolver_domains[*]}" "${served_domains[@]:1}" >"$tmp/plan"
     when_changed applied "$tmp/plan" -- "$@"
 }
@@ -78,19 +77,9 @@ refuse_resolver() {
 
 require() { "$@" | print_findings >&2 || refuse_resolver "this host needs the remedy above"; } # CHECK...
 
-# Refuses a set-up whose record is elsewhere or incomplete. This script cannot undo it, and would lose that record.
-refuse_old_resolver() {
-    if [ -e "$state/resolver" ] || { [ -e "$resolver_verified" ] && [ ! -e "$resolver_name_servers" ]; }; then
-        fail "this release can neither convert nor undo the set-up of this host's resolver, and has left it as it is." \
-            "Undo it with the release that made it. Then upgrade, and run: sudo rollcall resolver enable"
-    fi
-}
-
 # Finds what would make enable_resolver fail, before the command changes anything.
-check_resolver_options() {
+check_resolver_can_start() {
     local manager
-    [ -n "$with_resolver" ] || return 0
-    refuse_old_resolver
     # An interrupted attempt may have broken the names, so enable_resolver undoes it before it checks them.
     if [ ! -e "$resolver_manager" ] || [ -e "$resolver_verified" ]; then
         check_verified_names
@@ -191,7 +180,7 @@ enable_resolver() {
     ! has_changed || print_notices
 }
 
-# Sets what ask_for_our_lines needs, for a dry run, which starts nothing. A host that would join has only $bundle.
+# Sets what ask_for_our_lines needs, for a dry run, which starts nothing. A host that would join has no identity.
 predict_our_lines() {
     local status
     status=$(as_host status --json 2>/dev/null || ask_for_status 2>/dev/null) || :
@@ -216,13 +205,11 @@ keep_resolver() { # MANAGER
     put "$resolver_verified" 644 <<<"$1"
 }
 
-is_resolver_enabled() { [ -e "$resolver_manager" ]; }
-
 # Follows a change of the servers or their domains. Nothing changes while they cannot be asked or serve no DNS, because
 # a reload discards the responses that the host then depends on.
 refresh_resolver() {
     local status
-    [ -e "$resolver_verified" ] && [ -e "$resolver_name_servers" ] || return 0
+    [ -e "$resolver_verified" ] || return 0
     status=$(ask_for_status 2>/dev/null) || return 0
     plan_resolver "$status"
     any_server_responds || return 0
@@ -231,14 +218,14 @@ refresh_resolver() {
 
 command_enable() {
     check_operands 0 0
-    begin
+    begin_with_systemd
     if has_identity; then
         [ ${#client_options[@]} -eq 0 ] || usage_error "${client_options[0]} does not apply to a host of a cluster"
         load_identity
     else
         load_servers_from_client
     fi
-    check_resolver_options
+    check_resolver_can_start
     ensure_resolver rollcall
     report_changes "Names in ${resolver_domains[0]:-} now resolve through ${name_servers[0]:-}."
 }

@@ -1,7 +1,7 @@
 # Configures, starts and stops this host's local DNS resolver, and the relay that answers when the resolver does not.
-# resolver.sh points the host at them.
+# enable.sh points the host at them.
 
-resolver_dir=$etc/resolver
+stamps=$resolver_dir
 resolver_config=$resolver_dir/rollcalld.conf
 relay_routes=$resolver_dir/routes
 loopback_flag=$resolver_dir/loopback # The socket unit of the loopback address depends on this file.
@@ -127,7 +127,6 @@ must_open_sockets() {
 
 # A reload discards the responses that would outlast an outage of the servers.
 reload_local_resolver() {
-    local stamps=$resolver_dir
     when_changed loaded "$resolver_config" "$relay_routes" "$resolver_dir"/conf.d/*.conf -- \
         quietly systemctl try-reload-or-restart $resolver_unit
 }

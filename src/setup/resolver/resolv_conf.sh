@@ -1,11 +1,9 @@
-# Points the host's DNS configuration at rollcall's local resolver, and restores it. See rollcall-resolver(8) and
-# docs/design/setup.md.
+# The lines and hooks that put the local resolver into resolv.conf. See rollcall-resolver(8) and docs/design/host-setup.md.
 #
 # Clients do not agree on the order of name servers, so resolv.conf may list none that would deny service names. The
 # host's own become marked comments there, which the local resolver follows and `disable` restores.
 
 resolv_conf=/etc/resolv.conf
-resolver_manager=$resolver_dir/owner # exists from the first change until the last is undone
 resolver_verified=$resolver_dir/verified
 resolver_name_servers=$resolver_dir/name-servers
 

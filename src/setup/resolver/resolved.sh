@@ -71,17 +71,12 @@ has_own_cache() {
     [[ ! $(resolved_setting DNS) =~ ^(127\.|\[?::1\b) ]]
 }
 
-# Succeeds if the drop-in has no mark for the cache. It then turns that cache off, and the local resolver keeps one.
-is_cache_replaced() { [ -e $resolved_drop_in ] && ! grep -q "^${own_mark}cache" $resolved_drop_in; }
-
 # ── changing them ──
 
 # The local resolver reads the marked line. Cache=yes would keep its SERVFAIL for 10 s, where a silent name server
 # leaves no entry.
 print_cache_settings() {
-    if is_cache_replaced && [ -z "$with_resolver" ]; then
-        echo Cache=no # The timer must not cause a reload only for this.
-    elif has_own_cache; then
+    if has_own_cache; then
         printf '%s\n' Cache=no-negative CacheFromLocalhost=yes "${own_mark}cache on"
     else
         printf '%s\n' Cache=no "${own_mark}cache off"

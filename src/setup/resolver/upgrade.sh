@@ -3,7 +3,6 @@
 # The package runs this, so it needs no server and interrupts no lookup. What would do so is left to `enable`.
 command_upgrade() {
     check_operands 0 0
-    refuse_old_resolver
     [ -e "$resolver_verified" ] || return 0
     begin_without_systemd
     ! is_dhclient_hook_outdated || step "update the hook of dhclient" put_dhclient_hook

@@ -21,11 +21,13 @@ FILES = {"ca.pem": "certificate", "host.token": SECRET}
 
 @pytest.fixture
 def cluster(tmp_path):
-    """Runs a copy of the script that has its directories in tmp_path, a client that always succeeds, and no DNS."""
-    text = (Path(os.environ["ROLLCALL"]).parent / "rollcall-cluster").read_text()
-    text, count = re.subn(r"^(etc|units|run)=.*", rf"\1={tmp_path}/\1", text, flags=re.MULTILINE)
-    assert count == 3
-    for name, content in [("rollcall-cluster", text), ("rollcall", "#!/bin/sh\n"), ("getent", "#!/bin/sh\nexit 2\n")]:
+    """Runs copies of the scripts that have their directories in tmp_path, a client that always succeeds, and no DNS."""
+    programs = {"rollcall": "#!/bin/sh\n", "getent": "#!/bin/sh\nexit 2\n"}
+    for name in "rollcall-cluster", "rollcall-resolver":
+        text = (Path(os.environ["ROLLCALL"]).parent / name).read_text()
+        programs[name], count = re.subn(r"^(etc|units|run)=.*", rf"\1={tmp_path}/\1", text, flags=re.MULTILINE)
+        assert count == 3
+    for name, content in programs.items():
         (tmp_path / name).write_text(content)
         (tmp_path / name).chmod(0o755)
 

@@ -315,21 +315,6 @@ def test_a_kubernetes_node_is_refused_unless_it_is_enabled(site, host):
     assert_all_resolve(site)
 
 
-@pytest.mark.parametrize("files", ["cluster/resolver", "resolver/{owner,verified}"], ids=["elsewhere", "incomplete"])
-def test_the_set_up_of_an_unsupported_release_is_left_alone(site, host, files):
-    host.run(f"mkdir -p {host.etc}/{{cluster,resolver}}; echo file | tee {host.etc}/{files}")
-    before = site.settings()
-    for command in ENABLE, DISABLE, "rollcall resolver upgrade":
-        assert "Undo it with the release that made it" in host.refusal(command)
-        assert site.settings() == before
-
-    host.run("cp /usr/local/bin/rollcall-{resolver,cluster}")  # Both are the same script.
-    host.run(f"cd {host.etc}/cluster; echo 1 app host {host.network.address} >identity; echo {SERVER} >servers")
-    before = site.settings()
-    assert "Undo it with the release that made it" in host.refusal("rollcall cluster leave --force")
-    assert site.settings() == before
-
-
 def test_dhclient_keeps_the_local_resolver_and_obeys_the_operators_hook(site, host):
     shutil.copy(tools.Tool("dhclient-script").program, host.path("/usr/local/bin"))
     address = host.network.address

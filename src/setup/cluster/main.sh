@@ -1,6 +1,6 @@
-# Parses the command lines of rollcall-cluster and rollcall-resolver, and runs the command.
+# Parses the command line of rollcall-cluster, and runs the command.
 
-print_cluster_help() {
+print_help() {
     cat <<END
 usage: rollcall cluster COMMAND [OPTIONS]
 
@@ -50,64 +50,27 @@ See rollcall-cluster(8).
 END
 }
 
-print_resolver_help() {
-    cat <<END
-usage: rollcall resolver COMMAND [OPTIONS]
+declare -A options_of=(
+    [init]='--json --days --restore --force --resolver --verify --server --token-file'
+    [invite]='--server --node --host --write --read --with-ca-key --days'
+    [join]='--json --max-wait --force --resolver --verify --server --token-file'
+    [leave]='--force'
+    [remove]='--force --purge'
+    [replace]='--write --read --with-ca-key --days'
+    [renew]='--with-ca-key --days'
+    [ca]='--force'
+    [restore]=' '
+    [refresh]='--resolver --verify'
+    [list]='--json'
+    [etcdctl]=' '
+)
+flags='--force|--json|--purge|--resolver|--with-ca-key'
+value_options='--server|--node|--host|--write|--read|--days|--max-wait|--restore|--verify|--token-file'
+verbatim_command=etcdctl
 
-resolver: let this host's programs resolve service names. Run it as root.
-
-  enable                        start a local resolver, and let programs and containers use it; undone if that fails
-  disable                       return to the host's own name servers
-  check                         repeat the checks of enable, as rollcall doctor does; silent if all pass
-  upgrade                       update the set-up of an earlier release, as the package does, or name the step
-
-options:
-  -n, --dry-run                 print the steps without changing anything
-      --json                    enable: print whether anything has changed
-      --force                   enable: go on even if an internal network of Docker gains outside names
-                                disable: edit resolv.conf even if another program manages it
-      --verify NAME             enable: a name that must still resolve; repeatable
-  -s, --server ADDRESS          enable, outside a cluster: the servers (default: those of client.conf)
-      --token-file FILE         enable, outside a cluster: a token for them
-  -h, --help                    show this help
-
-example:
-  sudo rollcall resolver enable --verify intranet.corp.example
-
-See rollcall-resolver(8).
-END
-}
-
-command='' operands=() given_options=() client_options=() verified_names=()
-is_dry_run='' is_confirmed='' is_forced='' is_json='' with_ca_key='' with_purge='' with_resolver=''
+is_confirmed='' with_ca_key='' with_purge='' with_resolver=''
 invited='' invited_role='' write_scope='' read_scope='' backup_file=''
 target='' target_address=- # the host that the command is about
-
-# The commands, and the options that each accepts besides --dry-run and --yes.
-if [ "$subject" = resolver ]; then
-    with_resolver=yes
-    declare -A options_of=(
-        [enable]='--json --force --verify --server --token-file'
-        [disable]='--force --server --token-file'
-        [check]=' '
-        [upgrade]=' '
-    )
-else
-    declare -A options_of=(
-        [init]='--json --days --restore --force --resolver --verify --server --token-file'
-        [invite]='--server --node --host --write --read --with-ca-key --days'
-        [join]='--json --max-wait --force --resolver --verify --server --token-file'
-        [leave]='--force'
-        [remove]='--force --purge'
-        [replace]='--write --read --with-ca-key --days'
-        [renew]='--with-ca-key --days'
-        [ca]='--force'
-        [restore]=' '
-        [refresh]='--resolver --verify'
-        [list]='--json'
-        [etcdctl]=' '
-    )
-fi
 
 parse_name() {
     if [[ ! $1 =~ ^$name_pattern$ ]]; then
@@ -125,15 +88,6 @@ parse_host() {
     fi
 }
 
-check_operands() { # MIN MAX [WHAT]
-    [ ${#operands[@]} -ge "$1" ] || usage_error "$command: expected $3"
-    [ ${#operands[@]} -le "$2" ] || usage_error "$command: unexpected argument \"${operands[$2]}\""
-}
-
-check_value() { # OPTION VALUE PATTERN EXPECTED
-    [[ $2 =~ ^($3)$ ]] || usage_error "invalid $1 \"$2\": expected $4"
-}
-
 # Has the syntax of duration_parse in base/duration.c, and rounds up. Fails for any other text.
 to_seconds() { # DURATION
     local rest=$1 us=0 digits
@@ -148,15 +102,16 @@ to_seconds() { # DURATION
     [ -z "$rest" ] && ((us % 1000 == 0)) && echo $(((us + 999999) / 1000000))
 }
 
-read_option_with_value() { # OPTION VALUE
+read_option() { # OPTION [VALUE]
     local seconds scope='[A-Za-z0-9_*-]+(,[A-Za-z0-9_*-]+)*'
     case $command$1 in
+    *--yes) is_confirmed=yes ;;
+    *--purge) with_purge=yes ;;
+    *--resolver) with_resolver=yes ;;
+    *--with-ca-key) with_ca_key=yes ;;
     invite--server | *--node | *--host)
         [ -z "$invited_role" ] || usage_error "invite: an invitation is for one host"
         invited_role=${1#--} invited=$2
-        ;;
-    *--server | *--token-file)
-        client_options+=("$1" "$2")
         ;;
     *--write)
         check_value "$1" "$2" "$scope" "names or prefixes, such as 'web,api-*'"
@@ -177,58 +132,8 @@ read_option_with_value() { # OPTION VALUE
         seconds=$(to_seconds "$2") || usage_error "invalid $1 \"$2\": expected a duration such as 90s, 30m or 2h"
         wait_deadline=$(($(uptime_s) + seconds))
         ;;
-    *--verify)
-        check_value "$1" "$2" '[A-Za-z0-9_][A-Za-z0-9_.-]*' "a host name"
-        verified_names+=("$2")
-        ;;
+    *) read_common_option "$@" ;;
     esac
-}
-
-read_arguments() {
-    while [ $# -gt 0 ] && [ "$command" != etcdctl ]; do
-        case $1 in
-        --?*=*) set -- '' "${1%%=*}" "${1#*=}" "${@:2}" ;;
-        -s) set -- '' --server "${@:2}" ;;
-        -h | --help) "print_${subject}_help" && exit ;;
-        --version) exec rollcall --version ;;
-        -n | --dry-run) is_dry_run=yes ;;
-        -y | --yes) is_confirmed=yes ;;
-        --force) is_forced=yes given_options+=("$1") ;;
-        --json) is_json=yes given_options+=("$1") ;;
-        --purge) with_purge=yes given_options+=("$1") ;;
-        --resolver) with_resolver=yes given_options+=("$1") ;;
-        --with-ca-key) with_ca_key=yes given_options+=("$1") ;;
-        --server | --node | --host | --write | --read | --days | --max-wait | --restore | --verify | --token-file)
-            [[ ${2:-} == [!-]* ]] || usage_error "$1 needs a value"
-            given_options+=("$1")
-            read_option_with_value "$1" "$2"
-            shift
-            ;;
-        -?*) usage_error "unknown option $1" ;;
-        *)
-            if [ -z "$command" ]; then
-                command=$1
-            else
-                operands+=("$1")
-            fi
-            ;;
-        esac
-        shift
-    done
-    operands+=("$@")
-}
-
-check_command() {
-    local option
-    [ -n "$command" ] || usage_error "missing command"
-    if [[ ! $command =~ ^[a-z]+$ ]] || [ -z "${options_of[$command]:-}" ]; then
-        usage_error "unknown command \"$command\""
-    fi
-    for option in "${given_options[@]}"; do
-        is_among "$option" "${options_of[$command]}" || usage_error "$option does not apply to $command"
-    done
-    [ ${#verified_names[@]} -eq 0 ] || [ -n "$with_resolver" ] || usage_error "--verify needs --resolver"
-    [ "$command" != init ] || [ -z "$is_forced" ] || [ -n "$backup_file" ] || usage_error "init --force needs --restore"
 }
 
 command_etcdctl() {
@@ -239,4 +144,6 @@ command_etcdctl() {
 
 read_arguments "$@"
 check_command
+[ ${#verified_names[@]} -eq 0 ] || [ -n "$with_resolver" ] || usage_error "--verify needs --resolver"
+[ "$command" != init ] || [ -z "$is_forced" ] || [ -n "$backup_file" ] || usage_error "init --force needs --restore"
 "command_$command"
