@@ -21,6 +21,7 @@ libcli_a_SOURCES = \
 	src/cli/cmd/forget.c \
 	src/cli/cmd/hosts.c \
 	src/cli/cmd/import.c \
+	src/cli/cmd/internal.c \
 	src/cli/cmd/ls.c \
 	src/cli/cmd/notify.c \
 	src/cli/cmd/pick.c \

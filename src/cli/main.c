@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
+#include "cli/cmd/table.h"
 
 /* Replaces the process with the program of an external command, and stores its path in argv[0]. The search path is not
  * used, so that the program has the same version as this one. Returns only after an error, which is printed. */
@@ -81,6 +82,8 @@ static int run(struct cli *cli, int argc, char **argv)
         return cli_fail(CLI_USAGE, "missing command; run `rollcall help` to list the commands");
     if (strcmp(a.argv[a.at], "help") == 0)
         return help(&a);
+    if (strcmp(a.argv[a.at], "internal") == 0)
+        return cli_cmd_internal(a.argc - a.at - 1, a.argv + a.at + 1);
 
     cli->command = cli_find_command(a.argv[a.at]);
     if (cli->command == NULL)

@@ -19,6 +19,28 @@ check_value() { # OPTION VALUE PATTERN EXPECTED
     [[ $2 =~ ^($3)$ ]] || usage_error "invalid $1 \"$2\": expected $4"
 }
 
+# The word must be harmless before it is used as a subscript.
+has_known_command() { [[ $command =~ ^[a-z]+$ ]] && [ -n "${options_of[$command]:-}" ]; }
+
+refuse_command() {
+    local meant
+    # shellcheck disable=SC2046 # Sorted, so that a tie has the same result with every bash.
+    meant=$(rollcall internal command "$command" $(printf '%s\n' "${!options_of[@]}" | sort)) || :
+    [ -n "$meant" ] || usage_error "unknown command \"$command\""
+    say "$program: unknown command \"$command\"; did you mean \"$meant\"?"
+    exit 2
+}
+
+refuse_option() { # OPTION
+    local meant options="${flags//|/ } ${value_options//|/ }"
+    ! has_known_command || options=${options_of[$command]}
+    # shellcheck disable=SC2086 # It is a list.
+    meant=$(rollcall internal option "$1" ${options//--/} dry-run yes help version) || :
+    [ -n "$meant" ] || usage_error "unknown option $1"
+    say "$program: unknown option $1; did you mean --$meant?"
+    exit 2
+}
+
 read_common_option() { # OPTION [VALUE]
     case $1 in
     --force) is_forced=yes ;;
@@ -49,7 +71,7 @@ read_arguments() {
                 read_option "$1" "$2"
                 shift
             else
-                usage_error "unknown option $1"
+                refuse_option "$1"
             fi
             ;;
         *)
@@ -65,13 +87,10 @@ read_arguments() {
     operands+=("$@")
 }
 
-# The word must be harmless before it is used as a subscript.
-has_known_command() { [[ $command =~ ^[a-z]+$ ]] && [ -n "${options_of[$command]:-}" ]; }
-
 check_command() {
     local option
     [ -n "$command" ] || usage_error "missing command"
-    has_known_command || usage_error "unknown command \"$command\""
+    has_known_command || refuse_command
     for option in "${given_options[@]}"; do
         is_among "$option" "${options_of[$command]}" || usage_error "$option does not apply to $command"
     done

@@ -63,4 +63,4 @@ ask_own_node() { ask "$(endpoint "$address" "$registry_port")" host "$@"; }
 # json_strings NAME: prints the members with that name, which have no escapes. An application host may lack jq.
 json_strings() { grep -o "\"$1\":\"[^\"]*\"" | cut -d '"' -f 4 || :; }
 
-connects() { timeout 2 "${@:2}" bash -c ": <>/dev/tcp/${1%:*}/${1##*:}" 2>/dev/null; } # ENDPOINT [COMMAND...]
+connects() { "${@:3}" rollcall internal tcp "$1" "$2"; } # ADDRESS PORT [COMMAND...]

@@ -60,6 +60,8 @@ int cli_cmd_notify(struct cli *cli, struct args *a);
 int cli_cmd_token(struct cli *cli, struct args *a);
 /* Diagnoses name resolution on this host or, with --snippet, prints a resolver's configuration. */
 int cli_cmd_doctor(struct cli *cli, struct args *a);
+/* Serves the scripts in src/setup, and is not in the table. `argv` has the words after "internal". */
+int cli_cmd_internal(int argc, char **argv);
 
 extern const struct arg_row register_options[], deregister_options[], drain_options[], report_options[], pick_options[],
     watch_options[], events_options[], silence_options[], run_options[], export_options[], import_options[],

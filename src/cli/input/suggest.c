@@ -82,3 +82,15 @@ const char *suggest_command(const char *word)
         return command_meaning(best);
     return best;
 }
+
+const char *suggest_among(const char *word, char *const *names, size_t n)
+{
+    struct nearest near;
+    nearest_init(&near, word);
+    for (size_t i = 0; i < n; i++) {
+        if (is_abbreviation(word, names[i]))
+            return names[i];
+        nearest_offer(&near, names[i]);
+    }
+    return nearest_best(&near);
+}

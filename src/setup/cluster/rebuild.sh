@@ -77,7 +77,7 @@ plan_rebuild() {
                 "sudo rollcall restore $backup_file. To replace it, first stop etcd and rollcalld on all servers"
         done
         for each in $(other_servers); do
-            ! connects "$each:$registry_port" ||
+            ! connects "$each" "$registry_port" ||
                 fail "rollcalld on $each would serve the instances before they are checked; stop it first"
         done
         confirm "This host will become the only server, with the data of $backup_file.

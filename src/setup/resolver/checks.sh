@@ -200,7 +200,7 @@ check_loops() {
     local each upstreams
     for each in $(list_servers_on_this_host); do
         sleep 2 # dnsmasq may read resolv.conf only once a second.
-        upstreams=$(query_dns "$(endpoint "$each" 53)" servers.bind "$txt_in_chaos" | tr -d '\0') || continue
+        upstreams=$(query_dns "$(endpoint "$each" 53)" servers.bind TXT) || continue
         [[ $upstreams =~ ("$loopback_address"|"${container_addresses[0]}")# ]] || continue
         report error "dnsmasq on $each takes its upstreams from resolv.conf, and forms a loop with the local resolver" \
             "Put \`no-resolv\` and a line \`server=ADDRESS\` for each upstream into its configuration, and restart it."
@@ -257,12 +257,12 @@ check_relay() {
 
 # Prints BRIDGE ADDRESS PORT if a port of this host is open, but not to the container.
 print_if_blocked() { # ENDPOINT CONTAINER_PID
-    local source bridge enter=(nsenter --net --target "$2")
-    is_this_host "${1%:*}" && connects "$1" && ! connects "$1" "${enter[@]}" || return 0
-    source=$("${enter[@]}" ip route get "${1%:*}" 2>&1 | grep -oP 'src \K\S+') || return 0
+    local source bridge host=${1%:*} port=${1##*:} enter=(nsenter --net --target "$2")
+    is_this_host "$host" && connects "$host" "$port" && ! connects "$host" "$port" "${enter[@]}" 2>/dev/null || return 0
+    source=$("${enter[@]}" ip route get "$host" 2>&1 | grep -oP 'src \K\S+') || return 0
     bridge=$(ip route get "$source" | grep -oP 'dev \K\S+')
     [[ ! $bridge =~ ^br-[0-9a-f]{12}$ ]] || bridge=br-+ # Compose creates its networks again under other names.
-    echo "$bridge ${1/:/ }"
+    echo "$bridge $host $port"
 }
 
 # Docker forwards a published port for other hosts, but a container's connection passes the host's input rules.

@@ -58,25 +58,15 @@ plan_resolver() { # STATUS
 
 # ── probes ──
 
-a_in_internet='\0\1\0\1' soa_in_internet='\0\6\0\1' txt_in_chaos='\0\20\0\3'
-opt_record='\0\0\51\2\0\0\0\0\0\0\0'
-ede_prohibited='00 0f 00 .. 00 12' # the EDNS option in hexadecimal (RFC 8914 section 4.19)
+ede_prohibited=18 # RFC 8914 section 4.19
 
-# query_dns ENDPOINT NAME TYPE_AND_CLASS [COMMAND...]: prints the response in wire format, or fails after a second.
-# Sends the query from within the command, if there is one. A host may lack dig.
-query_dns() {
-    local label query='id\1\0\0\1\0\0\0\0\0\1'
-    for label in ${2//./ }; do
-        query+=$(printf '\\%03o%s' ${#label} "$label")
-    done
-    # shellcheck disable=SC2016,SC2059 # The inner shell expands them, and the query consists of escapes.
-    printf "$query\\0$3$opt_record" | "${@:4}" bash -c 'exec 3<>"$0" && dd >&3 && timeout 1 dd count=1 <&3' \
-        "/dev/udp/$(address_of "$1")/${1##*:}" 2>/dev/null
-}
+# query_dns ENDPOINT NAME TYPE [COMMAND...]: prints the response as cli/cmd/internal.c describes, or fails after a
+# second. Sends the query from within the command, if there is one. A host may lack dig.
+query_dns() { "${@:4}" rollcall internal dns "$(address_of "$1")" "${1##*:}" "$2" "$3" 2>/dev/null; }
 
 responds() { # ADDRESS [COMMAND...]
     for _ in 1 2 3; do
-        ! query_dns "$1:53" localhost "$a_in_internet" "${@:2}" >/dev/null || return 0
+        ! query_dns "$1:53" localhost A "${@:2}" >/dev/null || return 0
     done
     return 1
 }
@@ -85,7 +75,7 @@ responds() { # ADDRESS [COMMAND...]
 any_server_responds() {
     local each
     for each in "${resolver_upstreams[@]}" "${resolver_upstreams[@]}"; do
-        ! query_dns "$each" "${resolver_domains[0]}" "$soa_in_internet" >/dev/null || return 0
+        ! query_dns "$each" "${resolver_domains[0]}" SOA >/dev/null || return 0
     done
     return 1
 }
@@ -94,8 +84,8 @@ any_server_responds() {
 is_refused_by_servers() { # DOMAIN
     local each
     for each in "${resolver_upstreams[@]}"; do
-        query_dns "$each" "${resolver_domains[0]}" "$soa_in_internet" >/dev/null || continue
-        [[ $(query_dns "$each" "$1" "$soa_in_internet" | od -An -v -t x1 | xargs) =~ $ede_prohibited ]]
+        query_dns "$each" "${resolver_domains[0]}" SOA >/dev/null || continue
+        [ "$(query_dns "$each" "$1" SOA | sed -n 1p)" = "ede $ede_prohibited" ]
         return
     done
     ! grep -qsixF "domain $1" "$relay_routes"

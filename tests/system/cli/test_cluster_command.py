@@ -65,6 +65,25 @@ def test_command_line_of_resolver(arguments, status, message):
     assert done.returncode == status and message in done.stdout + done.stderr
 
 
+@pytest.mark.parametrize("arguments, ending", [
+    ("resolver enabel", 'unknown command "enabel"; did you mean "enable"?'),
+    ("resolver dis", 'did you mean "disable"?'),
+    ("resolver enable --verfy=a", "unknown option --verfy; did you mean --verify?"),
+    ("resolver enable --token a", "did you mean --token-file?"),
+    ("resolver --dryrun disable", "did you mean --dry-run?"),
+    ("cluster invte", 'did you mean "invite"?'),
+    ("cluster join -force", "did you mean --force?"),
+    ("cluster --with-cakey renew", "did you mean --with-ca-key?"),
+    ("cluster xyzzy", 'unknown command "xyzzy"; see rollcall cluster --help'),
+    ("resolver jion", "see rollcall resolver --help"),  # a command of the other script
+    ("cluster leave --purg", "see rollcall cluster --help"),  # an option of another command
+    ("resolver enable --timout", "see rollcall resolver --help"),  # one that only the client has
+])
+def test_typing_errors_get_a_suggestion(arguments, ending):
+    done = subprocess.run([os.environ["ROLLCALL"], *arguments.split()], capture_output=True, text=True)
+    assert (done.returncode, done.stdout) == (USAGE, "") and done.stderr.endswith(f"{ending}\n")
+
+
 def test_client_runs_the_script():
     done = subprocess.run([os.environ["ROLLCALL"], "help", "cluster"], capture_output=True, text=True, check=True)
     assert "invite --server NAME=ADDRESS" in done.stdout
