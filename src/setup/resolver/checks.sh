@@ -72,7 +72,7 @@ check_connman() {
     done
     report error "ConnMan would move this host's default route to $link_name, the interface of the local resolver" \
         "Put this line under [General] in $config, in place of any with that key, and restart connman:" \
-        "  $key = ${list:+$list,}$(list_link_names | paste -sd ,)"
+        "  $key = ${list:+$list,}$link_name"
 }
 
 check_prerequisites() { # MANAGER
@@ -118,23 +118,17 @@ responds_on_bridge() (
 
 # Whatever the host masquerades gets responses, so the rules must not match its neighbours.
 report_blocked_bridge() { # BRIDGE
-    local subnet link iptables_rules=() nft_rules=()
+    local subnet
     subnet=$(ip -4 route show dev "$1" proto kernel | awk 'NR == 1 { print $1 }')
-    for link in $(list_link_names); do
-        iptables_rules+=(
-            "  sudo iptables -I FORWARD -i $1 -o $link -j ACCEPT"
-            "  sudo iptables -I FORWARD -i $link -o $1 -j ACCEPT"
-            "  sudo iptables -t nat -I POSTROUTING -s $subnet -o $link -j MASQUERADE")
-        nft_rules+=(
-            "  sudo nft insert rule inet filter forward iifname $1 oifname $link accept"
-            "  sudo nft insert rule inet filter forward iifname $link oifname $1 accept"
-            "  sudo nft insert rule ip nat postrouting ip saddr $subnet oifname $link masquerade")
-    done
     report error "containers on $1 cannot reach the local resolver" \
         "The firewall must forward and masquerade their traffic to it. With iptables, the rules are:" \
-        "${iptables_rules[@]}" \
+        "  sudo iptables -I FORWARD -i $1 -o $link_name -j ACCEPT" \
+        "  sudo iptables -I FORWARD -i $link_name -o $1 -j ACCEPT" \
+        "  sudo iptables -t nat -I POSTROUTING -s $subnet -o $link_name -j MASQUERADE" \
         "With nftables, use the names of your own tables and chains in:" \
-        "${nft_rules[@]}" \
+        "  sudo nft insert rule inet filter forward iifname $1 oifname $link_name accept" \
+        "  sudo nft insert rule inet filter forward iifname $link_name oifname $1 accept" \
+        "  sudo nft insert rule ip nat postrouting ip saddr $subnet oifname $link_name masquerade" \
         "Also add the rules to the firewall's configuration, or containers lose DNS at its next start."
     lists_loopback_address || echo "  Without $loopback_address, each new network needs such rules too."
 }
@@ -152,29 +146,16 @@ list_bridges() {
     lists_loopback_address || list_routed_networks | sed 's/^/br-/'
 }
 
-# A host may lack any of the programs, and nft does not show the rules of iptables-legacy.
-check_old_rules() {
-    local rules
-    rules=$({ iptables-save || :; iptables-legacy-save || :; nft list ruleset || :; } 2>/dev/null)
-    [[ $rules == *$old_link_name* && $rules != *$link_name* ]] || return 0
-    report warning "the firewall's rules name only $old_link_name, so containers can lose DNS" \
-        "The local resolver's interface becomes $link_name at the first boot or restart of $veth_unit." \
-        "Add the same rules for $link_name, also to the firewall's saved configuration, and keep the old ones."
-}
-
 check_firewall() {
-    local bridge link
+    local bridge
     [ $EUID -eq 0 ] || return 0
-    check_old_rules
     responds "${container_addresses[0]}" || return 0
     for bridge in $(list_bridges); do
         responds_on_bridge "$bridge" || report_blocked_bridge "$bridge"
     done
-    for link in $(list_link_names); do
-        iptables -t nat -C POSTROUTING -o "$link" -j MASQUERADE >/dev/null 2>&1 || continue
-        report warning "the firewall lets other hosts query the local resolver" \
-            "Limit the rule \`-o $link -j MASQUERADE\` to the containers' subnet, as with -s 172.17.0.0/16."
-    done
+    iptables -t nat -C POSTROUTING -o "$link_name" -j MASQUERADE >/dev/null 2>&1 || return 0
+    report warning "the firewall lets other hosts query the local resolver" \
+        "Limit the rule \`-o $link_name -j MASQUERADE\` to the containers' subnet, as with -s 172.17.0.0/16."
 }
 
 # ── once the host uses it ──

@@ -13,8 +13,8 @@ find_name_servers() {
     if responds "${container_addresses[0]}"; then
         name_servers+=("${container_addresses[@]}")
     elif has_container_engine || [ ${#name_servers[@]} -eq 0 ]; then
-        say "A firewall must let the host send to the interface $(list_link_names | paste -sd /), and accept the" \
-            "replies. For other causes, see: sudo journalctl -u 'rollcall-*'"
+        say "A firewall must let the host send to the interface $link_name, and accept the replies." \
+            "For other causes, see: sudo journalctl -u 'rollcall-*'"
         refuse_resolver "the local resolver does not respond on ${container_addresses[0]}"
     fi
 }

@@ -15,7 +15,6 @@ veth_unit=rollcall-veth.service
 resolver_preset=$units-preset/70-rollcall-resolver.preset
 
 link_name=veth-rollcall
-old_link_name=rollcall0 # up to 3.0.0
 
 # A server or dnsmasq may have 127.0.0.1, or be installed later. Running containers and the operator's own files name
 # these addresses, so they cannot change. The units and `local_line` repeat them.
@@ -97,12 +96,6 @@ open_resolver_sockets() {
     ! is_link_managed || take_link_from_networkd
     is_active $loopback_unit || rm "$loopback_flag"
     systemctl reset-failed $loopback_unit $container_unit $veth_unit 2>/dev/null || :
-}
-
-# An upgraded host keeps the old link until its next boot. Its configuration must suit both names meanwhile.
-list_link_names() {
-    ! ip link show $old_link_name &>/dev/null || echo $old_link_name
-    echo $link_name
 }
 
 # By the installed preset, `systemctl preset-all` would disable the units, and the host would boot without DNS.

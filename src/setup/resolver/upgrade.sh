@@ -10,6 +10,5 @@ command_upgrade() {
     {
         check_set_up "$(cat "$resolver_manager")"
         check_connman
-        check_old_rules
     } >&2
 }
