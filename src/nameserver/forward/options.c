@@ -10,8 +10,6 @@
 
 #define AT(field) .offset = offsetof(struct config_forward, field)
 
-#define LOCAL_RESOLVER_DOMAIN "\21rollcall-resolver\7invalid" /* see setup/local_resolver.sh */
-
 /* Stores the path of a resolv.conf file as the upstream. Returns ERR_BADARG if it is too long. */
 static int file_parse(const char *text, struct config_upstream *out, struct err *e)
 {
@@ -193,15 +191,6 @@ static int resolve_failover(const struct ini_section *s, const struct config_for
     return 0;
 }
 
-/* The local resolver has defaults of its own. They are not lines of its generated file, because an upgrade leaves that
- * file as it is. */
-static void detect_local_resolver(const struct ini_section *s, const struct config *c)
-{
-    struct config_forward *f = s->values;
-    f->is_local_resolver = strcmp((const char *)c->dns.domains[0].wire, LOCAL_RESOLVER_DOMAIN) == 0;
-    f->is_cache_set = ini_value(s, "cache") != NULL;
-}
-
 /* Checks [forward] after all sections have been read, and resolves the failover lists that refer to them. Does nothing
  * for a [forward DOMAIN] section. */
 static int finish(const struct ini_section *s, struct config *c, struct err *e)
@@ -211,7 +200,7 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
         return 0;
 
     f->n_domains = config_values(c, s->section)->n - 1;
-    detect_local_resolver(s, c);
+    f->is_cache_set = ini_value(s, "cache") != NULL;
 
     if (!f->allow.has_local && f->allow.n == 0)
         return ini_error(s, "allow", e,
@@ -281,6 +270,10 @@ static const struct option options[] = {
     {"forward", "serve_stale", &option_duration, AT(serve_stale_ms), .value = "0", .max = 7 * DAY,
      .help = "Time after its expiry for which a cached response may still be served, marked as stale, if no upstream "
              "responds. 0 disables stale responses, except in a section with live."},
+    {"forward", "local_resolver", &option_yesno, AT(is_local_resolver), .value = "no",
+     .help = "Whether the server is the local resolver of its host, and behaves as rollcall-resolver(8) describes. It "
+             "then has no cache unless cache or serve_stale is set. The unit rollcall-resolver.service sets this "
+             "option."},
 };
 
 const struct config_section forward_section = {
@@ -297,4 +290,4 @@ const struct config_section forward_section = {
             "[dns] may query that subdomain, and its queries are forwarded without the RD flag. The special-use "
             "domains localhost, invalid, onion and local, and the reverse zones of private addresses, are not sent to "
             "well-known public resolvers unless a named section covers them. Without another upstream they are "
-            "answered locally. The local resolver of a host has other defaults; see rollcall-resolver(8)."};
+            "answered locally."};

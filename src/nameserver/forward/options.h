@@ -25,7 +25,7 @@ struct config_forward {
     bool has_random_case;
     uint64_t cache; /* Cache size per worker, in bytes. */
     uint32_t serve_stale_ms;
-    bool is_local_resolver;               /* `rollcall resolver enable` has written the configuration. */
+    bool is_local_resolver;               /* of the host; see rollcall-resolver(8) */
     bool is_cache_set;                    /* `cache` is not the default. */
     const struct config_forward *domains; /* The [forward DOMAIN] sections. */
     size_t n_domains;

@@ -131,7 +131,7 @@ struct resolved_marks {
     bool is_marked;
     bool hides_links;          /* RESOLVED_FILE lacks the servers of systemd-networkd. */
     struct server_list global; /* The operator's DNS=. */
-    enum resolved_cache cache;
+    bool has_cache;
 };
 
 static void on_drop_in_line(char *line, void *arg)
@@ -139,10 +139,7 @@ static void on_drop_in_line(char *line, void *arg)
     struct resolved_marks *marks = arg;
     marks->is_marked |= ascii_has_prefix(line, RESOLV_OWN_SERVER_MARK);
     marks->hides_links |= ascii_has_prefix(line, RESOLV_OWN_SERVER_MARK "links hidden");
-    if (ascii_has_prefix(line, RESOLV_OWN_SERVER_MARK "cache on"))
-        marks->cache = RESOLVED_CACHE_ON;
-    if (ascii_has_prefix(line, RESOLV_OWN_SERVER_MARK "cache off"))
-        marks->cache = RESOLVED_CACHE_NONE;
+    marks->has_cache |= ascii_has_prefix(line, RESOLV_OWN_SERVER_MARK "cache on");
     add_addresses_after(RESOLV_OWN_SERVER_MARK "nameserver ", line, &marks->global);
 }
 
@@ -205,12 +202,10 @@ void name_servers_read_private_domains(struct private_domains *out)
     fclose(f);
 }
 
-enum resolved_cache name_servers_resolved_cache(void)
+bool name_servers_has_resolved_cache(void)
 {
-    struct resolved_marks marks = {.cache = RESOLVED_CACHE_REPLACED};
-    if (read_lines(RESOLVED_DROP_IN, on_drop_in_line, &marks) != 0)
-        return RESOLVED_CACHE_NONE;
-    return marks.cache;
+    struct resolved_marks marks = {.has_cache = false};
+    return read_lines(RESOLVED_DROP_IN, on_drop_in_line, &marks) == 0 && marks.has_cache;
 }
 
 void name_servers_read_search(const char *path, struct search_list *out)

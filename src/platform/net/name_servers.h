@@ -22,15 +22,8 @@ bool name_servers_has_several_sources(void);
 void name_servers_read_search(const char *path, struct search_list *out);
 /* Returns how long such a file lets a client wait for a name server, up to the default of 5 s. */
 uint32_t name_servers_read_timeout_ms(const char *path);
-
-enum resolved_cache {
-    RESOLVED_CACHE_NONE,     /* It does not use the local resolver, or would have no cache without it either. */
-    RESOLVED_CACHE_ON,       /* It caches the local resolver's responses. */
-    RESOLVED_CACHE_REPLACED, /* The drop-in has no mark for the cache and turns it off, so ours replaces it. */
-};
-
-/* Returns how `rollcall resolver enable` has left the cache of systemd-resolved. */
-enum resolved_cache name_servers_resolved_cache(void);
+/* Returns true if systemd-resolved caches the responses of the local resolver. */
+bool name_servers_has_resolved_cache(void);
 /* Adds the domains in RESOLVER_ROUTES that the servers serve, and do not merely forward. */
 void name_servers_read_private_domains(struct private_domains *out);
 

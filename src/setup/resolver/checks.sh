@@ -212,9 +212,7 @@ check_effects() { # MANAGER
 
 check_set_up() { # MANAGER
     local remedy="Run \`sudo rollcall resolver enable\` again."
-    if grep -qs '^serve_stale' "$resolver_config"; then
-        report warning "the local resolver's set-up is outdated, and can change other names" "$remedy"
-    elif [ "$1" != "$(cat "$resolver_manager")" ]; then
+    if [ "$1" != "$(cat "$resolver_manager")" ]; then
         report warning "another program now manages $resolv_conf" "$remedy"
     elif [ "$1" = resolved ] && ! is_resolved_current; then
         report warning "the set-up does not match the name servers or cache settings of systemd-resolved" "$remedy" \

@@ -12,7 +12,7 @@ undo_resolver() {
 # Succeeds if undo_resolver would leave the host without a name server.
 depends_on_template() {
     is_resolver_enabled && lists_local_resolver && is_managed_elsewhere "$(cat "$resolver_manager")" &&
-        [ -z "$(awk '/^nameserver/ { print $1, $2 }' $resolv_conf | sed "/$local_line/d")" ]
+        [ -z "$(awk '/^nameserver/ { print $1, $2 }' "$resolv_conf" | sed "/$local_line/d")" ]
 }
 
 check_resolver_can_stop() {
@@ -20,7 +20,7 @@ check_resolver_can_stop() {
     say "Another program manages $resolv_conf, which lists only the local resolver. Put the host's own name servers" \
         "into that program's template, in place of rollcall's lines:"
     say
-    without_block $resolv_conf | grep '^nameserver' >&2 || say "nameserver ADDRESS"
+    without_block "$resolv_conf" | grep '^nameserver' >&2 || say "nameserver ADDRESS"
     say
     say "Apply the template, and repeat the command. To have rollcall edit the file instead, add --force."
     fail "this host would lose DNS; nothing has changed"
@@ -31,8 +31,8 @@ disable_resolver() {
     if depends_on_template; then
         say "warning: another program manages $resolv_conf. Give its template the host's own name servers," \
             "or the host loses DNS when that program next runs."
-        remove_block "$(readlink -f $resolv_conf)"
-        grep -q '^nameserver' $resolv_conf || say "warning: $resolv_conf had no marked name server, and now lists none."
+        remove_block "$(readlink -f "$resolv_conf")"
+        grep -q '^nameserver' "$resolv_conf" || say "warning: $resolv_conf had no marked name server, and now lists none."
     fi
     undo_resolver
     ! template_lists_local_resolver || say "warning: $resolv_conf still lists the local resolver; remove it from there."

@@ -6,6 +6,7 @@ resolver_config=$resolver_dir/rollcalld.conf
 relay_routes=$resolver_dir/routes
 loopback_flag=$resolver_dir/loopback # The socket unit of the loopback address depends on this file.
 resolver_generated='# Written by rollcall resolver, which overwrites any change.'
+own_server_mark='# The first upstream is the server of this host.' # The prerm of its package looks for it too.
 
 resolver_unit=rollcall-resolver.service
 relay_unit=rollcall-relay.service # It starts the other three.
@@ -23,7 +24,7 @@ container_addresses=(169.254.80.53 169.254.80.54 169.254.80.55)
 
 # ── its files ──
 
-# rollcalld recognises the local resolver by its domain, and then has other defaults; see nameserver/forward/options.c.
+# rollcalld must serve some domain, and cannot forward the one that it serves. The unit adds [forward] local_resolver.
 print_resolver_config() { # ADDRESS...
     local domain upstreams="${resolver_upstreams[*]}"
     cat <<END
@@ -34,7 +35,7 @@ workers = 1
 state_dir = /var/lib/rollcall-resolver
 [dns]
 listen = $(endpoints '' 53 "$@")
-domain = rollcall-resolver.invalid
+domain = unused.invalid
 [registry]
 listen =
 services_dir =
@@ -46,7 +47,7 @@ END
     for domain in $(printf '%s\n' "${resolver_domains[@],,}" | sort -u); do
         printf '[forward %s]\nupstreams = %s\nlive = yes\n' "$domain" "${upstreams// /,}"
     done
-    [ -z "$uses_own_server" ] || echo '# The first upstream is the server of this host.' # for its package's prerm
+    [ -z "$uses_own_server" ] || echo "$own_server_mark"
 }
 
 print_relay_routes() {
@@ -59,6 +60,21 @@ print_relay_routes() {
     for each in "${served_domains[@]:1}"; do
         echo "served $each"
     done
+}
+
+# Sets the variables of plan_resolver from the two files, without a server.
+recall_plan() {
+    local kind value port
+    while read -r kind value port; do
+        case $kind in
+        server) resolver_upstreams+=("$(endpoint "$value" "$port")") ;;
+        domain) resolver_domains+=("$value") ;;
+        served) served_domains+=("$value") ;;
+        esac
+    done <"$relay_routes"
+    [ ${#resolver_domains[@]} -gt 0 ] || fail "$relay_routes names no domain; run: sudo rollcall resolver enable"
+    served_domains=("${resolver_domains[0]}" "${served_domains[@]}")
+    ! grep -qsxF "$own_server_mark" "$resolver_config" || uses_own_server=yes
 }
 
 configure_local_resolver() {

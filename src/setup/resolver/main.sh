@@ -11,7 +11,7 @@ resolver: let this host's programs resolve service names. Run it as root.
   enable                        start a local resolver, and let programs and containers use it; undone if that fails
   disable                       return to the host's own name servers
   check                         repeat the checks of enable, as rollcall doctor does; silent if all pass
-  upgrade                       update the set-up of an earlier release, as the package does, or name the step
+  upgrade                       write the generated files anew and reload the resolver, as the packages do
 
 options:
   -n, --dry-run                 print the steps without changing anything

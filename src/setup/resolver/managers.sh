@@ -85,7 +85,7 @@ configure_manager() { # MANAGER
         ;;
     networkmanager)
         # It cannot add servers to those from DHCP, but still records them if it leaves resolv.conf alone.
-        printf '%s\n[main]\nrc-manager=unmanaged\n' "$resolver_generated" | put $networkmanager_drop_in 644
+        print_networkmanager_drop_in | put $networkmanager_drop_in 644
         if [ -L $resolv_conf ] || ! has_our_lines; then
             note_change
         fi

@@ -74,6 +74,8 @@ print_resolvconf_hook() {
     printf '#!/bin/sh\n%s\nsed -i --follow-symlinks %s %s\n' "$resolver_generated" "'$mark_own_servers'" $resolv_conf
 }
 
+print_networkmanager_drop_in() { printf '%s\n[main]\nrc-manager=unmanaged\n' "$resolver_generated"; }
+
 # NetworkManager runs this after each change of a connection, and keeps its own version of resolv.conf up to date. A
 # search line that differs from the previous one of that version is the operator's, and stays.
 print_networkmanager_hook() {

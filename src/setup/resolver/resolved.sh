@@ -128,7 +128,7 @@ print_routes() {
     local own each
     own=$(resolved_setting Domains)
     for each in "${resolver_domains[@]}"; do
-        is_among "${each,,}" "${own,,}" || is_among "${each,,}." "${own,,}" || echo "~$each"
+        is_among "${each,,}" "${own,,}" || is_among "${each,,}." "${own,,}" || echo "~${each,,}"
     done
 }
 
@@ -141,13 +141,15 @@ print_resolved_drop_in() {
     print_replaced_servers
 }
 
+print_networkd_drop_in() { printf '%s\n[Network]\nDNSDefaultRoute=no\n' "$resolver_generated"; }
+
 # c-ares uses every server that Docker gives it. systemd-resolved omits those of a link that is no default route.
 hide_networkd_servers() {
     local link drop_in
     while read -r link drop_in; do
         [ "$(link_setting default-route "$link")" = yes ] || continue
         note_change
-        printf '%s\n[Network]\nDNSDefaultRoute=no\n' "$resolver_generated" | put "$drop_in" 644
+        print_networkd_drop_in | put "$drop_in" 644
         resolvectl default-route "$link" no # A reload of systemd-networkd would interrupt the link.
     done < <(list_networkd_links)
 }
@@ -172,16 +174,22 @@ reload_resolved() {
     systemctl try-reload-or-restart systemd-resolved
 }
 
-# Omits the comments, and the lines of print_search_routes.
-print_essential_settings() { sed -E '/^#/d; /^Domains=~[^ ]+\.(local|internal|consul)\.[^ ]+$/d' "$1" 2>/dev/null; }
+# Omits the comments, and the lines of print_search_routes. The case of a domain makes no difference.
+print_essential_settings() {
+    sed -E '/^#/d; /^Domains=~[^ ]+\.(local|internal|consul)\.[^ ]+$/d; s/.*/\L&/' "$1" 2>/dev/null
+}
 
-# Reloads systemd-resolved only if those settings change. when_changed would also reload where it finds no stamp.
-update_resolved_drop_in() {
+# systemd-resolved needs a reload only if those settings change. when_changed would also reload where it finds no stamp.
+put_resolved_drop_in() {
     if [ "$(print_essential_settings "$tmp/drop-in")" != "$(print_essential_settings $resolved_drop_in)" ]; then
         note_change
         touch "$resolved_needs_reload"
     fi
     put $resolved_drop_in 644 <"$tmp/drop-in"
+}
+
+update_resolved_drop_in() {
+    put_resolved_drop_in
     [ -e "$resolved_needs_reload" ] || return 0
     note_change
     reload_resolved

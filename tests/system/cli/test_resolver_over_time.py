@@ -200,7 +200,7 @@ def test_an_upgrade_replaces_the_hook_of_dhclient(site):
     assert site.host.path(HOOK).read_text() == hook
 
 
-def test_an_upgrade_leaves_systemd_resolved_running_and_the_host_with_one_cache(site):
+def test_an_upgrade_leaves_systemd_resolved_running(site):
     site.start_resolved()
     site.host.run(f"""{ENABLE}
         sed -i '/^CacheFromLocalhost/d; /^#rollcall: cache/d; s/^Cache=.*/Cache=no/' {DROP_IN}
@@ -210,9 +210,6 @@ def test_an_upgrade_leaves_systemd_resolved_running_and_the_host_with_one_cache(
     for text in site.host.run("rollcall resolver upgrade 2>&1"), site.complaints():
         assert re.match("warning: .* cache settings of systemd-resolved\n.*rollcall resolver enable", text)
     assert site.host.run(show_pid) == pid
-    assert not follows_a_change(site)
-    site.host.run(cure("resolver/conf.d"))
-    assert site.resolves(NEW, NEW_ADDRESS)
 
     site.host.run(ENABLE)
     assert site.complaints() == ""

@@ -700,17 +700,6 @@ static void live_servers_serve_a_host_without_name_servers(void **state)
     expect_routes(". ordered 2 5; sd. 2 5 3");
 }
 
-#define REVERSE_SECTION "[forward in-addr.arpa]\nlive = yes\nupstreams = 192.0.2.5\n"
-
-static void outdated_resolver_file_changes_no_other_name(void **state)
-{
-    configure("serve_stale = 1d\n" REVERSE_SECTION LIVE_SECTION);
-    expect_routes(". ordered 1 2; sd. 2 5 3");
-    assert_int_equal(t.module.options.stale_ms, 0);
-    configure(REVERSE_SECTION);
-    expect_routes(". ordered 1 2; in-addr.arpa. 5");
-}
-
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -745,7 +734,6 @@ int main(void)
         TEST(live_servers_get_no_other_names),
         TEST(live_server_in_the_system_file_keeps_its_place),
         TEST(live_servers_serve_a_host_without_name_servers),
-        TEST(outdated_resolver_file_changes_no_other_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
