@@ -157,6 +157,15 @@ def test_names_are_verified_before_any_step(cluster):
     assert done.returncode == FAILED and "nosuch.corp" in done.stderr and "would" not in done.stderr
 
 
+def test_a_signal_also_ends_the_step_of_the_resolver(cluster, tmp_path):
+    (tmp_path / "saved").write_text(invitation())
+    arguments = "join saved --dry-run --resolver --verify nosuch.corp --max-wait 1m".split()
+    join = subprocess.Popen([tmp_path / "rollcall-cluster", *arguments], cwd=tmp_path, stderr=subprocess.PIPE)
+    assert b"waiting to resolve" in join.stderr.readline()
+    join.terminate()
+    assert join.communicate(timeout=TIMEOUT_S)[1] == b"" and join.returncode == FAILED
+
+
 @pytest.mark.parametrize("version, options, is_accepted", [
     ("2 100", [], True),
     ("2 101", [], True),
