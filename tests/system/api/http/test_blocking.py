@@ -118,6 +118,15 @@ def test_check_of_an_instance_that_is_out_anyway(server, cluster, is_cluster, ca
     assert cause.startswith("hosts") or read(s, "health/service/db")[0] == other
 
 
+def test_new_reason_for_the_drain_of_a_host(server):
+    s = server()
+    assert register(s, "web") == 200
+    s.call("HOST", "10.0.0.1", "DRAIN", "disk")
+    watches = watch_all(s, OF_CHECKS)
+    s.call("HOST", "10.0.0.1", "DRAIN", "kernel")
+    assert_woken(watches, s)
+
+
 def test_node_that_stops_leaves_the_list(cluster):
     c = cluster(2, options={"etcd.node_grace": "5s"})
     c[1].stop()
