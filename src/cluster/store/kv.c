@@ -88,6 +88,11 @@ bool cluster_store_is_writing_kv(const struct cluster_store *s)
     return s->kv.is_pending;
 }
 
+void cluster_store_hurry_kv(struct cluster_store *s)
+{
+    retry_reset(&s->kv.retry);
+}
+
 /* ── writing ── */
 
 void cluster_kv_drop_if_other_leads(struct cluster_store *s)

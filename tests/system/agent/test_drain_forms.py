@@ -342,8 +342,6 @@ def test_a_repetition_awaits_a_missing_service_until_it_returns_or_is_excused(no
             other.call("DEREGISTER", "web", "a")
         else:
             assert release(other, "--except", "web").returncode == 0
-        # A node saves this list just after its reply.
-        wait_until(lambda: s.call("HOST", HERE if host[0] == "--host" else f"@{HERE}", "SERVICES") == [])
         other.restart()
         keep(s, "db", "a")
         s.cli("drain", *host)
