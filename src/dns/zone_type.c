@@ -1,5 +1,9 @@
 /* Describes the fields of each DNS record type, and validates the wire format that response building and clients rely
- * on. The fields come from ldns, with a few corrections. Unknown types are accepted as opaque data. */
+ * on. The fields come from ldns, with a few corrections. Unknown types are accepted as opaque data.
+ *
+ * The reference is what BIND and NSD agree on, with deliberate exceptions: the obsolete NXT needs the generic syntax,
+ * WKS numbers cannot have a plus sign, and the contents of X25 addresses, NAPTR expressions, URI targets and signatures
+ * are not checked. */
 #include "dns/zone_type.h"
 
 #include <arpa/inet.h>

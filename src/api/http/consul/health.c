@@ -1,8 +1,8 @@
 /* GET /v1/health/...: lists instances and their health checks.
  *
  * ?passing omits standbys, because Consul has no priorities, but they get no critical check, which would raise alerts
- * about healthy instances. It keeps an instance whose host name has no address: resolution has no revision, so a
- * blocking query would not learn of its return. */
+ * about healthy instances. It keeps an instance whose host name has no address, as Consul does, because the client
+ * resolves the name itself. */
 #include "api/http/consul/consul.h"
 #include "api/http/consul/handlers.h"
 #include "base/text/cstr.h"
