@@ -189,7 +189,8 @@ static void use_default_file(struct options *o)
     o->source.is_optional = access(ROLLCALL_CONFIG, F_OK) != 0; /* A file that vanishes later fails the reload. */
 }
 
-/* Performs --show-config, and returns the exit status. */
+/* Performs --show-config, and returns the exit status. It redacts nothing, because its caller can read the same files,
+ * and `rollcall cluster init` takes the shared settings from its output. */
 static int show_config(struct options *o)
 {
     struct config *c;

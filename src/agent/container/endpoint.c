@@ -129,7 +129,8 @@ static bool is_named(const struct labels *l, struct container_port port)
 
 #define PORT_NUMBER 0xffffU /* the bits of a rank that are no penalty */
 
-/* Each penalty outweighs all smaller ones together, and any port number. */
+/* Each penalty outweighs all smaller ones together, and any port number. A port that is published only on loopback is
+ * not rejected, because that is common for debugging, and the other containers still need the service. */
 enum port_penalty {
     PORT_UDP = 1 << 16,
     PORT_ON_LOOPBACK = 1 << 17,

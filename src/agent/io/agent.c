@@ -1,6 +1,8 @@
 /* The main program of rollcall-agent, which registers this host's services and checks their health. It connects the
  * sources, the inventory, the checker and the uplink, and runs the event loop. See "The agent" in
- * docs/design/host-setup.md. */
+ * docs/design/host-setup.md.
+ *
+ * The agent is a program of its own, so that the other commands of `rollcall` do not load libcurl. */
 #include "config.h"
 
 #include <errno.h>

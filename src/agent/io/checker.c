@@ -5,7 +5,10 @@
  *
  * That access depends on modes, ACLs and parent directories, and can change at any time, so the child process tries it
  * before each execve. Consul's TTL checks stay on the server, because receiving their heartbeats would need an HTTP API
- * in a root process. */
+ * in a root process.
+ *
+ * Only a script's process group is killed. Finding a descendant that has called setsid would need a cgroup or a PID
+ * namespace for each run, and the unit denies both. */
 #include "agent/io/checker.h"
 
 #include <pwd.h>

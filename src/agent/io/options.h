@@ -10,7 +10,8 @@ struct agent_options { /* The strings point into argv or belong to the struct cl
     char *engines[CONFIG_LIST_MAX]; /* paths of sockets; none selects the usual ones */
     size_t n_engines;
     char *script_user; /* NULL for the default */
-    bool compose, image_labels, routable_only;
+    bool compose, image_labels;
+    bool routable_only;      /* Off by default, because the containers of a single host need their bridge addresses. */
     bool has_named_services; /* `services` is not the default. */
     bool has_no_engine, is_dry_run;
 };

@@ -1,5 +1,5 @@
 /* Lists the instances, drains and other changes that a revoked or replaced access token leaves behind, and undoes them
- * with ordinary requests. */
+ * with ordinary requests. Such a request also undoes a change that someone else has made since the listing. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>

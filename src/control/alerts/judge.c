@@ -23,7 +23,8 @@
 
 #define REASON_MAX          (CHECKS_REASON_MAX + SOURCE_MAX) /* holds check output or the description of a crash */
 #define ALLOWANCES_PER_TICK 500
-#define OUTAGE_ALLOWANCE_MS 30000 /* A name that serves only critical instances pages after this time. */
+/* A name that serves only critical instances may be riding out a short overload, so it pages only after this time. */
+#define OUTAGE_ALLOWANCE_MS 30000
 
 struct occasion occasion_now(const struct alert_tracker *tracker, const char *service, uint64_t wall_us)
 {

@@ -6,7 +6,8 @@
  * below it.
  *
  * The peers names have nodes of their own, because matching the label after a failed lookup would slow down every
- * NXDOMAIN response. */
+ * NXDOMAIN response. They ignore regions and never fail over, because members that see different sets would form
+ * separate clusters. */
 #include "nameserver/publish/private.h"
 
 #include <stdio.h>

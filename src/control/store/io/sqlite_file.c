@@ -29,6 +29,7 @@
 #include "control/store/io/sqlite_rows.h"
 #include "control/store/io/sqlite_schema.h"
 
+/* The reserve lasts for four days at 200,000 changes per second, and 100,000 restarts stay below JavaScript's 2^53. */
 #define REVISION_RESERVE (UINT64_C(1) << 36) /* revisions that may be issued between two heartbeats */
 #define HEARTBEAT_MS     60000               /* Each one is a synced commit, which wears flash memory. */
 #define BOOT_ID_MAX      40

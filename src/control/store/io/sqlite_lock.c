@@ -1,7 +1,8 @@
 /* Maintains the lock file that excludes other servers from the store and records its last commit (the mark).
  *
  * The file has two lines of fixed length: the process ID, and the mark with its checksum. It is never removed, because
- * two servers could then lock different inodes. */
+ * two servers could then lock different inodes. SQLite's exclusive mode is no substitute, because it would also
+ * exclude readers, such as an operator's sqlite3. */
 #include "control/store/io/sqlite_lock.h"
 
 #include <errno.h>

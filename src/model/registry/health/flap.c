@@ -8,7 +8,10 @@
  *
  * The bucket is stored with the check state, as the time at which it will be empty, so an instance without checks
  * cannot flap. It survives re-registration, which would otherwise bypass suppression, but not removal. If a reload
- * disables the feature, a suppressed instance is released at its next check result. */
+ * disables the feature, a suppressed instance is released at its next check result.
+ *
+ * The feature is off by default, because `rise` and `fall` handle the common cases, and a suppressed instance is not
+ * served even while it works. */
 #include "model/registry/health/flap.h"
 
 #include "base/minmax.h"
