@@ -1,9 +1,9 @@
 /* Updates the HTTP API's state when the registry changes, and converts registry revisions to the indexes that blocking
  * queries use.
  *
- * Some changes have no revision, such as the status of a check whose instance is out anyway, or a node that is down. One
- * for them would make the nodes of a cluster number their changes differently. Each response therefore remembers its
- * index, and counts such changes itself. */
+ * Some changes have no revision, such as the status of a check whose instance is out anyway, or a node that is down.
+ * Giving them one would make the nodes of a cluster number their changes differently. Each response therefore remembers
+ * its index, and counts such changes itself. */
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "api/http/consul/ids.h"

@@ -30,9 +30,8 @@ static const struct option options[] = {
          "state held and is excluded from DNS responses, initially for flap_hold. 0 disables flap suppression."},
     {"health", "flap_window", &option_duration, AT(flap_window_ms), .value = "5m", .min = 10 * SECOND, .max = DAY,
      .sharing = OPTION_SHARED,
-     .help =
-         "Period over which an instance's health changes are counted for flap suppression. A period without "
-         "suppression also halves the duration of the next suppression."},
+     .help = "Period over which an instance's health changes are counted for flap suppression. A period without "
+             "suppression also halves the duration of the next suppression."},
     {"health", "flap_hold", &option_duration, AT(flap_suppress_ms), .value = "30s", .min = SECOND,
      .max = FLAP_SUPPRESS_MAX_MS, .sharing = OPTION_SHARED,
      .help = "Time for which a flapping instance is first excluded from DNS responses. It doubles with each further "
