@@ -1,4 +1,4 @@
-"""Agents report their versions and names. tests/system/cli/test_resolver_reports.py covers the resolver."""
+"""Agents report their versions and names. tests/system/setup/test_resolver_reports.py covers the resolver."""
 
 import json
 import os
