@@ -174,7 +174,7 @@ def start_nginx_of_guide(lan, first_word):
     assert get(lan) is None
 
 
-@pytest.mark.parametrize("first_word", ["resolver", pytest.param("upstream", marks=pytest.mark.interop)])
+@pytest.mark.parametrize("first_word", ["server", pytest.param("upstream", marks=pytest.mark.interop)])
 def test_nginx_starts_without_instances_and_follows_them(lan, first_word):
     start_nginx_of_guide(lan, first_word)
     for address in addresses(2):
