@@ -9,13 +9,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/xalloc.h"
 #include "cli/cmd/table.h"
 #include "cli/doctor/dns_query.h"
 #include "cli/input/suggest.h"
 #include "client/cmdline/synonyms.h"
+#include "platform/net/dial_blocking.h"
 
 #define DNS_TIMEOUT_MS 1000
 #define TCP_TIMEOUT_MS 2000
@@ -32,15 +32,6 @@ static int print_response(const char *address, const char *port, const char *nam
     printf("ede %d\n", r.ede);
     ldns_rr_list_print(stdout, ldns_pkt_answer(r.packet));
     dns_response_fini(&r);
-    return CLI_OK;
-}
-
-static int try_connection(const char *address, const char *port)
-{
-    int fd = client_connect(address, port, TCP_TIMEOUT_MS, NULL);
-    if (fd < 0)
-        return CLI_UNREACHABLE;
-    close(fd);
     return CLI_OK;
 }
 
@@ -72,7 +63,7 @@ int cli_cmd_internal(int argc, char **argv)
     if (argc == 5 && strcmp(argv[0], "dns") == 0)
         return print_response(argv[1], argv[2], argv[3], argv[4]);
     if (argc == 3 && strcmp(argv[0], "tcp") == 0)
-        return try_connection(argv[1], argv[2]);
+        return dial_is_open(argv[1], argv[2], TCP_TIMEOUT_MS) ? CLI_OK : CLI_UNREACHABLE;
     if (argc >= 2 && strcmp(argv[0], "command") == 0)
         return print_command(argv[1], argv + 2, (size_t)argc - 2);
     if (argc >= 2 && strcmp(argv[0], "option") == 0)
