@@ -6,6 +6,7 @@
 #include "base/text/host_port.h"
 #include "base/text/number.h"
 #include "dns/proto.h"
+#include "dns/resolv_conf.h"
 #include "platform/config/option.h"
 
 #define AT(field) .offset = offsetof(struct config_forward, field)
@@ -191,6 +192,15 @@ static int resolve_failover(const struct ini_section *s, const struct config_for
     return 0;
 }
 
+/* Only the local resolver may have its addresses. Unlike an option in its file or its unit, they are the same whichever
+ * release has written those. */
+static bool is_local_resolver(const struct config *c)
+{
+    struct forward_server first = {.is_v6 = c->dns.listen[0].is_v6};
+    memcpy(first.address, c->dns.listen[0].address, sizeof(first.address));
+    return c->dns.n_listen > 0 && resolv_conf_is_local_resolver(&first);
+}
+
 /* Checks [forward] after all sections have been read, and resolves the failover lists that refer to them. Does nothing
  * for a [forward DOMAIN] section. */
 static int finish(const struct ini_section *s, struct config *c, struct err *e)
@@ -200,6 +210,7 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
         return 0;
 
     f->n_domains = config_values(c, s->section)->n - 1;
+    f->is_local_resolver = is_local_resolver(c);
     f->is_cache_set = ini_value(s, "cache") != NULL;
 
     if (!f->allow.has_local && f->allow.n == 0)
@@ -270,10 +281,6 @@ static const struct option options[] = {
     {"forward", "serve_stale", &option_duration, AT(serve_stale_ms), .value = "0", .max = 7 * DAY,
      .help = "Time after its expiry for which a cached response may still be served, marked as stale, if no upstream "
              "responds. 0 disables stale responses, except in a section with live."},
-    {"forward", "local_resolver", &option_yesno, AT(is_local_resolver), .value = "no",
-     .help = "Whether the server is the local resolver of its host, and behaves as rollcall-resolver(8) describes. It "
-             "then has no cache unless cache or serve_stale is set. The unit rollcall-resolver.service sets this "
-             "option."},
 };
 
 const struct config_section forward_section = {
@@ -290,4 +297,5 @@ const struct config_section forward_section = {
             "[dns] may query that subdomain, and its queries are forwarded without the RD flag. The special-use "
             "domains localhost, invalid, onion and local, and the reverse zones of private addresses, are not sent to "
             "well-known public resolvers unless a named section covers them. Without another upstream they are "
-            "answered locally."};
+            "answered locally. If the first address in [dns] listen is one of a host's local resolver, the server has "
+            "that resolver's defaults; see rollcall-resolver(8)."};

@@ -27,8 +27,6 @@ rewrite_resolved_drop_in() {
     put_resolved_drop_in
 }
 
-runs_replaced_program() { [ ! -e "$(readlink "/proc/$(systemctl show -P MainPID "$resolver_unit")/exe")" ]; }
-
 # A reload discards the stale responses, on which the host depends while no server responds.
 reload_if_safe() {
     is_active "$resolver_unit" 2>/dev/null || return 0
@@ -51,15 +49,13 @@ upgrade_resolver() {
     reload_if_safe
 }
 
-release_of() { "$1" --version | awk 'NR == 1 { print $2 }'; } # PROGRAM
-
 command_upgrade() {
     check_operands 0 0
     [ -e "$resolver_verified" ] || return 0
     begin_without_systemd
     need rollcalld rollcall-server-core
     # The present files suit the other release. Its package runs this command again.
-    if [ "$(release_of rollcalld)" != "$(release_of rollcall)" ]; then
+    if ! is_one_release; then
         say "The resolver's files stay as they are until rollcalld and rollcall are of the same release."
         return
     fi

@@ -3,7 +3,6 @@
 import ctypes
 import os
 import pathlib
-import re
 import socket
 import subprocess
 import threading
@@ -35,14 +34,6 @@ def generate(servers, upstream, release=None):
             run('print_resolver_config "${name_servers[@]}"'))
 
 
-def unit_options(release=None):
-    """Returns the options that the resolver's unit adds to the configuration."""
-    unit = "contrib/systemd/rollcall-resolver.service.in"
-    text = pathlib.Path(f"{release}/source/{unit}" if release else source_path(unit)).read_text()
-    found = re.findall(r"^Environment=ROLLCALLD_OPT_([A-Z]+)_(\w+)=(.*)", text, re.MULTILINE)
-    return {f"{section}.{key}".lower(): value for section, key, value in found}
-
-
 class StubResolver:
     """The files of a host's C library, which are kept in `directory`."""
 
@@ -71,7 +62,7 @@ class LocalResolver(StubResolver):
     def __init__(self, directory, servers, upstream, release=None):
         self.addresses, resolv_conf, config = generate(servers, upstream, release)
         super().__init__(directory, resolv_conf)
-        options = {"forward.upstreams": self.directory / "resolv.conf", **unit_options(release)}
+        options = {"forward.upstreams": self.directory / "resolv.conf"}
         self.server = Server(config=config, dev=False, dns=None, registry=None, http=None, options=options,
                              programs=release)
 

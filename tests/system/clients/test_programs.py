@@ -145,8 +145,7 @@ def start_resolver(host, servers):
     host.path("/etc/resolv.conf").write_text(resolv_conf)
     host.path("/run/resolver.conf").write_text(config)
     host.run("install -d /var/lib/rollcall-resolver; "
-             "rollcalld -c /run/resolver.conf -o dns.listen=127.0.0.80:53 -o forward.local_resolver=yes "
-             "--background &>/run/resolver.log")
+             "rollcalld -c /run/resolver.conf -o dns.listen=127.0.0.80:53 --background &>/run/resolver.log")
 
 
 def prepare_host(host, servers):

@@ -139,6 +139,41 @@ def test_no_lookup_fails_and_the_files_become_those_of_enable(site, way, manager
     assert site.resolves("wiki.corp.example", "10.99.0.1")
 
 
+def upgrade_client_and_enable(site):
+    install(site, "client")
+    site.start_server("[dns]\ndomain = service.local, service.internal, third.internal\n")
+    site.host.run(ENABLE)
+    assert site.resolves("web.third.internal", WEB_ADDRESS)
+
+
+def omit_the_restart(site):
+    for package in "client", "core":
+        unpack(site, BUILD, package)
+    site.host.run(f"{UPGRADE} 2>&1; systemctl reload rollcall-resolver; {ENABLE}")
+
+
+def keep_a_copy_of_the_unit(site):
+    site.host.run("cp /usr/lib/systemd/system/rollcall-resolver.service /etc/systemd/system")
+    make_install(site)
+
+
+@pytest.mark.parametrize("half_upgrade", [upgrade_client_and_enable, omit_the_restart, keep_a_copy_of_the_unit])
+def test_a_partly_upgraded_resolver_does_not_cache(site, half_upgrade):
+    site.start_resolved()
+    site.host.run(ENABLE)
+    half_upgrade(site)
+    assert_works_as_local_resolver(site)
+
+
+def test_a_new_set_up_needs_programs_of_one_release(site):
+    install(site, "client")
+    assert "rollcalld and rollcall are of different releases" in site.host.refusal(ENABLE)
+    assert site.resolves("wiki.corp.example", "10.99.0.1")
+    install(site, "core")
+    site.host.run(ENABLE)
+    assert_works_as_local_resolver(site)
+
+
 def test_services_outlast_an_upgrade_during_an_outage_of_the_servers(site):
     site.host.run(ENABLE)
     install(site, "core")

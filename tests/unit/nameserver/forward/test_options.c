@@ -24,7 +24,6 @@ static void forward_options_match_the_specification(void **state)
         {"random_case", "no", NULL, "yes", "0", "", "maybe", "yes", RELOADS},
         {"cache", "8m", NULL, "0", "1g", "-1", "1025m", "1m", RELOADS},
         {"serve_stale", "0", NULL, "0", "7d", "-1", "8d", "1d", RELOADS},
-        {"local_resolver", "no", NULL, "yes", "0", "", "maybe", "yes", RELOADS},
     };
     config_check_section(&forward_section, OPTIONS(specs), NULL);
 }
