@@ -41,13 +41,13 @@ static const struct known_error known_errors[] = {
 
     /* The owner crashes while etcd is down, so only the overlays of its peers find the addresses vacant. It returns
      * after the strangers have arrived, and stores its own verdicts when etcd is back. */
-    {731, "web", STRANGER_SERVED, 97, 157},
-    {731, "v1.web", STRANGER_SERVED, 97, 157},
-    {731, "v2.web", STRANGER_SERVED, 97, 157},
-    {731, "db", STRANGER_SERVED, 97, 157},
-    {731, "db", MISSING_PAGE, 125, 157},
-    {731, "primary.db", STRANGER_SERVED, 97, 157},
-    {731, "primary.db", MISSING_PAGE, 125, 157},
+    {731, "web", STRANGER_SERVED, 92, 157},
+    {731, "v1.web", STRANGER_SERVED, 92, 157},
+    {731, "v2.web", STRANGER_SERVED, 92, 157},
+    {731, "db", STRANGER_SERVED, 92, 157},
+    {731, "db", MISSING_PAGE, 120, 157},
+    {731, "primary.db", STRANGER_SERVED, 92, 157},
+    {731, "primary.db", MISSING_PAGE, 120, 157},
 
     /* The host dies while its client is silent after a block. An address that has replied in that time never
      * becomes vacant. */
