@@ -422,10 +422,13 @@ static void warn_of_unmatched(const struct disruption_scope *scope, const struct
 
 static void announce_wait(const struct drain_request *request, struct disruption *d, const char *awaited)
 {
-    if (d->exceptions.len == 0 || d->awaits_drain)
+    if (d->exceptions.len == 0 || d->awaits_drain || (request->is_off && request->only != NULL))
         cli_fail(CLI_OK, "waiting for %s", awaited);
     else if (request->is_off)
-        cli_fail(CLI_OK, "waiting for %s; add %sif that need not work", awaited, buf_cstr(&d->exceptions));
+        cli_fail(CLI_OK, "waiting for %s; to go on without waiting, add %.*s", awaited, (int)d->exceptions.len - 1,
+                 buf_cstr(&d->exceptions));
+    else if (request->only != NULL)
+        cli_fail(CLI_OK, "waiting for %s; to drain anyway, add --force", awaited);
     else
         cli_fail(CLI_OK, "waiting for %s; to drain anyway, add %sor --force", awaited, buf_cstr(&d->exceptions));
 }
@@ -497,7 +500,8 @@ static int await_services(struct cli *cli, struct drain_request *request, enum d
 
     buf_fini(&announced);
     if (status == CLI_OK && d->unproven.len > 0)
-        cli_fail(CLI_OK, "relying on the grade of %s (no check, a TTL check, or rare probes)", buf_cstr(&d->unproven));
+        cli_fail(CLI_OK, "going by the last known health of %s, because there is no frequent probe to wait for",
+                 buf_cstr(&d->unproven));
     return status;
 }
 

@@ -311,7 +311,8 @@ def test_off_waits_for_the_services_that_the_drain_took_out(nodes, host):
     other.restart()
 
     with CliProcess(other, "drain", *host, "--off", "--wait", "--min-healthy", 0, "--except", "retired") as release:
-        release.wait_error("waiting for a working instance of web (it has not registered again since the drain); add")
+        release.wait_error("waiting for a working instance of web (it has not registered again since the drain);"
+                           " to go on without waiting, add --except")
         assert served(other, "db") == [HERE]
         keep(s, "web", "new")
         assert release.end() == 0 and release.lines()[-1] == "back in service: db, web"

@@ -105,7 +105,7 @@ def test_it_drains_only_once_another_instance_works(server):
         assert instance(s, "web", one)["state"] == "passing"
         s.call("REPORT", "web", two, "PASSING")
         assert drain.end() == 0 and json.loads(drain.stdout()) == {"safe_s": 5}
-        assert f"relying on the grade of web {two}" in drain.stderr()
+        assert f"going by the last known health of web {two}, because" in drain.stderr()
 
 
 def test_it_does_not_wait_if_that_would_protect_nothing(server):
@@ -305,7 +305,8 @@ def test_off_waits_for_each_service_among_the_released_instances(server):
         register_reported(s, "db", ONE, "CRITICAL")
         s.call("DRAIN", "api", register(s, "api", ONE))
         release.signal(signal.SIGCONT)
-        release.wait_error(f"waiting for a working instance of web ({one}: critical); add --except web if that")
+        release.wait_error(f"waiting for a working instance of web ({one}: critical); to go on without waiting,"
+                           " add --except web")
         s.call("REPORT", "web", one, "PASSING")
         assert release.end() == 0 and release.lines()[-1] == "back in service: web"
         release.wait_error("some instances stay out of service")
@@ -358,4 +359,19 @@ def test_the_next_probe_ends_the_wait_and_the_grade_stands_in_for_rare_ones(serv
         s.cli("drain", "--host", ONE)
         done = s.cli("drain", "--off", "--wait", "--max-wait", "50s", "--min-healthy", 0, "--host", ONE)
         note = done.stderr.splitlines()[-1]
-        assert "relying on the grade" in note and "rarely" in note and "often" not in note
+        assert "last known health" in note and "rarely" in note and "often" not in note
+
+
+def test_it_does_not_advise_to_except_the_only_service(server):
+    s = server()
+    one = register_reported(s, "web", ONE, "PASSING")
+    two = register_reported(s, "web", TWO, "CRITICAL")
+    only = "--wait", "--host", ONE, "--only", "web"
+    with CliProcess(s, "drain", *only) as drain:
+        drain.wait_error(f"web ({two}: critical); to drain anyway, add --force")
+    s.call("DRAIN", "web", one)
+    s.call("REPORT", "web", one, "CRITICAL")
+    with CliProcess(s, "drain", "--off", "--min-healthy", 0, *only) as release:
+        release.wait_error("waiting for a working instance of web")
+        s.call("REPORT", "web", one, "PASSING")
+        assert release.end() == 0 and "--except" not in release.stderr()
