@@ -24,6 +24,8 @@ libagent_io_a_SOURCES = \
 	src/agent/io/options.h \
 	src/agent/io/preview.c \
 	src/agent/io/preview.h \
+	src/agent/io/refresher.c \
+	src/agent/io/refresher.h \
 	src/agent/io/resolver_check.c \
 	src/agent/io/resolver_check.h \
 	src/agent/io/uplink.c \

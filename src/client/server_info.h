@@ -14,8 +14,9 @@
 #include "base/err.h"
 #include "client/client.h"
 
-#define SERVER_INFO_ID_MAX 40
-#define INFO_ITEM_TEXT_MAX 256
+#define SERVER_INFO_ID_MAX    40
+#define SERVER_INFO_HOSTS_MAX 1024 /* for the field etcd_hosts */
+#define INFO_ITEM_TEXT_MAX    256
 
 struct server_info {
     char registry_id[SERVER_INFO_ID_MAX]; /* changes when the registry is recreated; "" if it is not reported */

@@ -10,13 +10,17 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "base/text/cstr.h"
+#include "base/text/host_port.h"
+#include "control/store/options.h"
 #include "daemon/server.h"
 #include "nameserver/workers/module.h"
 #include "control/store/metrics.h"
 #include "platform/config/ini.h"
+#include "platform/etcd/options.h"
 
 struct process_values {
     const char *version, *node, *store, *config_file, *cpus, *dns, *registry, *http, *missing, *local_writers;
+    const char *etcd_hosts;
     uint64_t n_missing, pid, uptime_s, start_ms, workers, reloads, failed_reloads;
     bool is_dev, is_ready;
     struct log_counts log;
@@ -82,6 +86,7 @@ static const struct metric rows[] = {
     {"missing_listen", NULL, "Listening addresses that this host does not have at present, or empty.", AT(missing)},
     {NULL, "rollcall_listen_addresses_missing", "Listening addresses that this host does not have at present.",
      AT(n_missing)},
+    {"etcd_hosts", NULL, "On a cluster node, the hosts of [etcd] endpoints, otherwise empty.", AT(etcd_hosts)},
     {NULL, "process_start_time_seconds", "Start time of the process since the Unix epoch.", AT(start_ms)},
     {NULL, "process_cpu_seconds_total", "User and system CPU time.", .emit = emit_cpu_time},
     {NULL, "process_resident_memory_bytes", "Resident memory size.", .emit = emit_memory},
@@ -118,6 +123,16 @@ static void write_cpus(const struct nameserver *ns, struct buf *out)
     }
 }
 
+/* In a cluster that `rollcall cluster` has set up, these are the servers. */
+static void write_etcd_hosts(const struct config *c, struct buf *out)
+{
+    const struct config_etcd *etcd = etcd_config(c);
+    struct host_port parts;
+    for (size_t i = 0; config_is_cluster(c) && i < etcd->n_endpoints; i++)
+        if (host_port_split(etcd->endpoints[i], NULL, &parts))
+            buf_puts(buf_separate(out, ","), parts.host);
+}
+
 /* Returns the place of an [access] local that is in effect and has write=*, or "". */
 static const char *local_writers(const struct server *s, char out[ERR_TEXT_MAX])
 {
@@ -131,7 +146,7 @@ static const char *local_writers(const struct server *s, char out[ERR_TEXT_MAX])
 
 static void process_collect(struct server *s, struct metric_sink *sink)
 {
-    struct buf cpus = {0}, dns = {0}, registry = {0}, http = {0}, missing = {0};
+    struct buf cpus = {0}, dns = {0}, registry = {0}, http = {0}, missing = {0}, etcd_hosts = {0};
     char origin[ERR_TEXT_MAX];
     if (s->nameserver != NULL)
         write_cpus(s->nameserver, &cpus);
@@ -140,6 +155,7 @@ static void process_collect(struct server *s, struct metric_sink *sink)
     sockets_text(s->sockets.http.at, s->sockets.http.n, &http);
     listen_watch_update(&s->listen_watch); /* No event reports the addresses of an interface that is down. */
     size_t n_missing = listen_watch_write_missing(&s->listen_watch, &missing);
+    write_etcd_hosts(s->inputs->config, &etcd_hosts);
 
     uint64_t uptime_ms = clock_mono_ms() - s->started_ms;
     struct process_values v = {
@@ -152,6 +168,7 @@ static void process_collect(struct server *s, struct metric_sink *sink)
         .registry = buf_cstr(&registry),
         .http = buf_cstr(&http),
         .missing = buf_cstr(&missing),
+        .etcd_hosts = buf_cstr(&etcd_hosts),
         .local_writers = local_writers(s, origin),
         .n_missing = n_missing,
         .pid = (uint64_t)getpid(),
@@ -174,6 +191,7 @@ static void process_collect(struct server *s, struct metric_sink *sink)
     buf_fini(&registry);
     buf_fini(&http);
     buf_fini(&missing);
+    buf_fini(&etcd_hosts);
 }
 
 void server_collect(void *server, struct metric_sink *sink)

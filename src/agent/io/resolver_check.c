@@ -22,6 +22,7 @@
 /* A fault is logged within INTERVAL_S + ATTEMPTS * TIMEOUT_S. */
 #define FIRST_S    1.0 /* By then, the agent has usually connected. */
 #define INTERVAL_S 20.0
+#define SWITCH_S   1.0 /* how often to look whether the resolver has been enabled or disabled */
 #define TIMEOUT_S  2.0
 #define ATTEMPTS   RESOLV_SERVERS_USED
 
@@ -114,11 +115,16 @@ static void on_readable(struct ev_loop *loop, ev_io *watcher, int revents)
     }
 }
 
+static bool is_enabled(void)
+{
+    return access(RESOLVER_DIR "verified", F_OK) == 0;
+}
+
 /* Gets the servers' first domain. Returns false unless the resolver is enabled. */
 static bool read_domain(struct dns_name *out)
 {
     char routes[FILE_MAX], domain[DNS_NAME_TEXT_MAX];
-    if (access(RESOLVER_DIR "verified", F_OK) != 0)
+    if (!is_enabled())
         return false;
     file_read_start(RESOLVER_DIR "routes", 0, routes, sizeof(routes));
     const char *line = strstr(routes, DOMAIN_LINE);
@@ -148,6 +154,15 @@ static void on_due(struct ev_loop *loop, ev_timer *watcher, int revents)
     attempt_next(c);
 }
 
+static void on_switch_due(struct ev_loop *loop, ev_timer *watcher, int revents)
+{
+    struct resolver_check *c = watcher->data;
+    if (is_enabled() == c->was_enabled)
+        return;
+    c->was_enabled = !c->was_enabled;
+    on_due(loop, &c->next, revents);
+}
+
 void resolver_check_start(struct resolver_check *c, struct ev_loop *loop)
 {
     struct dns_name domain;
@@ -155,7 +170,10 @@ void resolver_check_start(struct resolver_check *c, struct ev_loop *loop)
     ev_timer_init(&c->next, on_due, FIRST_S, INTERVAL_S);
     ev_init(&c->timeout, on_timeout);
     ev_init(&c->socket, on_readable);
-    c->next.data = c->timeout.data = c->socket.data = c;
+    ev_timer_init(&c->next_switch, on_switch_due, SWITCH_S, SWITCH_S);
+    c->next.data = c->next_switch.data = c->timeout.data = c->socket.data = c;
+    c->was_enabled = is_enabled();
+    ev_timer_start(loop, &c->next_switch);
     ev_timer_start(loop, &c->next);
     if (!read_domain(&domain)) /* The first report can then be complete. */
         finish(c, LOOKUP_OFF);
@@ -165,4 +183,5 @@ void resolver_check_stop(struct resolver_check *c)
 {
     end_attempt(c);
     ev_timer_stop(c->loop, &c->next);
+    ev_timer_stop(c->loop, &c->next_switch);
 }

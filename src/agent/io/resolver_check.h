@@ -20,7 +20,8 @@ struct resolver_check {
     void *arg;
 
     struct ev_loop *loop;
-    ev_timer next, timeout;
+    ev_timer next, next_switch, timeout;
+    bool was_enabled;
     ev_io socket; /* active during an attempt */
     struct lookup_result result;
     struct resolv_conf conf;

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "agent/io/leases.h"
+#include "agent/io/refresher.h"
 #include "base/array.h"
 #include "base/clock.h"
 #include "base/hash.h"
@@ -55,6 +56,7 @@ struct uplink {
     struct leases leases;
     struct lease_client *server; /* that of `leases` */
     struct agent_facts facts;
+    struct refresher refresher;
     uint64_t poll_ms;          /* when to update the facts */
     bool has_news;             /* No round has run since the manifest arrived. */
     bool is_working;           /* The last round succeeded. */
@@ -159,6 +161,9 @@ static int open_connection(struct uplink *u, struct err *e)
     }
     u->connected_ms = clock_mono_ms();
     u->report_ms = 0;
+    rc = refresher_compare(&u->refresher, &u->server->client, e);
+    if (rc != 0)
+        return rc;
     return facts_update(&u->facts, u->options.address, &u->server->client, e);
 }
 
@@ -329,6 +334,8 @@ static int step(struct uplink *u, struct err *e)
     publish_facts(u);
     take_manifest(u); /* Connecting may have taken seconds, and the old results must not be reported. */
 
+    if (u->is_working && u->reported == LOOKUP_OFF && lookup_to_report(u) != LOOKUP_OFF)
+        u->server->due_ms = now_ms; /* Whoever has just enabled the resolver looks at the report next. */
     bool is_renewal = clock_mono_ms() >= u->server->due_ms;
     if (!has_current_manifest(u) || (!is_renewal && !u->has_news))
         return 0;
@@ -383,6 +390,7 @@ static void *run_thread(void *self)
             reconnect_at(u, 0);
         if (step(u, &e) != 0)
             note_failure(u, &e);
+        refresher_tend(&u->refresher);
         wait_for_work(u);
     }
     if (u->taken.must_leave)
@@ -422,7 +430,7 @@ void uplink_set_lookup(struct uplink *u, struct lookup_result result)
 {
     pthread_mutex_lock(&u->lock);
     u->inbox.lookup = result;
-    pthread_mutex_unlock(&u->lock);
+    unlock_and_wake(u);
 }
 
 void uplink_set_invalid_file(struct uplink *u, bool is_invalid)

@@ -345,12 +345,20 @@ static bool advise_renewal(struct doctor *d, const char *error)
     return true;
 }
 
+static bool is_application_host(const struct doctor *d)
+{
+    struct cluster_identity self;
+    return doctor_read_identity(d, &self) && strcmp(self.role, "host") == 0;
+}
+
 /* Reports that INFO could not be fetched. After a connection failure, looks for a name server with which the other
  * checks can continue. If there is one, it becomes d->address and the finding is a warning instead of an error. */
 static void report_unreachable(struct doctor *d, const struct err *e)
 {
     bool has_unit = has_server_unit(d);
     bool needs_join = !has_unit && expects_server_here(d);
+    if (e->code == ERR_IO && is_application_host(d))
+        buf_puts(&d->advice, "If the cluster has another server, name it: sudo rollcall cluster refresh ADDRESS\n");
     if (advise_renewal(d, e->text) || e->code == ERR_LIMIT || e->code == ERR_FORMAT) {
         doctor_report(d, DOCTOR_ERROR, "%s", e->text);
     } else if (e->code == ERR_UNAVAILABLE) {
@@ -400,6 +408,19 @@ static void report_missing_listeners(struct doctor *d)
     }
 }
 
+static void report_listed_servers(struct doctor *d, const struct client_options *client)
+{
+    char servers[SERVER_INFO_HOSTS_MAX];
+    doctor_info(d, "etcd_hosts", servers, sizeof(servers));
+    if (servers[0] == '\0' || !is_application_host(d) || client_servers_are_among(servers, client->server)) {
+        doctor_report(d, DOCTOR_OK, "%s lists the servers %s", client->server_file, client->server);
+        return;
+    }
+    buf_puts(&d->advice, "# Then: sudo rollcall cluster refresh\n");
+    doctor_report(d, DOCTOR_WARNING, "%s lists only %s, and so lacks some of the cluster's servers %s",
+                  client->server_file, client->server, servers);
+}
+
 void doctor_server(struct doctor *d)
 {
     char listen[DOCTOR_LISTEN_MAX], version[64], domain[DOCTOR_NAME_MAX];
@@ -410,7 +431,7 @@ void doctor_server(struct doctor *d)
     bool has_responded = rc == 0 && d->info.len > 0;
     bool uses_listed_servers = client->server_file != NULL && !client->has_local_token;
     if (has_responded && uses_listed_servers)
-        doctor_report(d, DOCTOR_OK, "%s lists the servers %s", client->server_file, client->server);
+        report_listed_servers(d, client);
 
     doctor_info(d, "dns_listen", listen, sizeof(listen));
     doctor_info(d, "rollcall_version", version, sizeof(version));

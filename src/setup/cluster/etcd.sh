@@ -55,9 +55,11 @@ find_member() { # ADDRESS
     read -r member_id _ member_kind _ <<<"$(awk -v address="$1" '$2 "" == address' <<<"$members")"
 }
 
+list_voters() { list_members | awk '$3 == "voter" { print $2 }'; }
+
 load_servers_from_etcd() {
     local voters
-    voters=$(list_members | awk '$3 == "voter" { print $2 }')
+    voters=$(list_voters)
     order_servers "$voters"
 }
 

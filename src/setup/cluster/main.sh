@@ -19,7 +19,7 @@ cluster: set up a cluster with TLS and tokens, and add or remove its hosts. Run 
   renew [NAME]                  renew this server's certificates, or print a renewal for NAME
   ca add|switch|retire          replace the CA and the tokens of all hosts in three stages
   restore [SNAPSHOT]            make this the only server, with an etcd snapshot or its own data
-  refresh [ADDRESS]             update this host's list of servers now; a timer does this every minute
+  refresh [ADDRESS]             update this host's list of servers now, which normally happens by itself
   list                          list the hosts, with their versions and when each was last heard
   etcdctl ARGUMENT...           run etcdctl against this server's member
 

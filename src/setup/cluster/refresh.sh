@@ -1,10 +1,14 @@
-# refresh: follows changes of the servers. A timer runs it on every host.
+# refresh: follows changes of the servers. A timer runs it on every host, and the agent of an application host starts
+# it when it sees a change; see agent/io/refresher.h.
 
 refresh_unit=rollcall-cluster-refresh
 refresh_interval_s=60
 two_refreshes_s=$((2 * refresh_interval_s + 30)) # with time for the commands themselves
 
-start_refresh_timer() {
+# The timer of a server or a node fires more often than it refreshes; see is_refresh_due.
+declare -A timer_interval_s=([server]=5 [node]=10 [host]=$refresh_interval_s)
+
+put_refresh_units() {
     put_unit $refresh_unit.service <<END
 $generated
 [Unit]
@@ -14,6 +18,7 @@ ConditionFileIsExecutable=$bin/rollcall-cluster
 
 [Service]
 Type=oneshot
+Environment=ROLLCALL_CLUSTER_TIMER=yes
 ExecStart=$bin/rollcall-cluster refresh
 TimeoutStartSec=5min
 SyslogLevel=notice
@@ -22,21 +27,37 @@ END
     put_unit $refresh_unit.timer <<END
 $generated
 [Timer]
-OnActiveSec=$refresh_interval_s
-OnUnitInactiveSec=$refresh_interval_s
+OnActiveSec=${timer_interval_s[$role]}
+OnUnitInactiveSec=${timer_interval_s[$role]}
 AccuracySec=1
 
 [Install]
 WantedBy=timers.target
 END
+}
+
+start_refresh_timer() {
+    put_refresh_units
     start_unit $refresh_unit.timer
 }
 
 # Other hosts learn the servers from the etcd endpoints of a server's node, which any token may read.
-load_servers_from_node() {
-    local found=() each
+list_etcd_hosts() { as_host --json status server | json_strings etcd_hosts | tr , '\n'; }
+
+# Release 3 reports only the endpoints that it has polled since it started.
+list_polled_etcd_hosts() {
+    local each
     for each in $(as_host --json status cluster | json_strings endpoint); do
-        each=$(address_of "$each")
+        address_of "$each"
+    done
+}
+
+load_servers_from_node() {
+    local found=() hosts each
+    if hosts=$(list_etcd_hosts) && [ -z "$hosts" ]; then
+        hosts=$(list_polled_etcd_hosts)
+    fi
+    for each in $hosts; do
         [[ $each =~ ^$address_pattern$ ]] || fail "a server reports an etcd endpoint that is not an address"
         found+=("$each")
     done
@@ -92,7 +113,7 @@ refresh_sum() {
         "$resolver_dir"/*; do
         [ ! -f "$file" ] || files+=("$file")
     done
-    grep -oE '"(endpoint|dns_listen|(forwarded_)?domain_[0-9]+)":"[^"]*"' <<<"$status" | cksum - "${files[@]}"
+    grep -oE '"(etcd_hosts|endpoint|dns_listen|(forwarded_)?domain_[0-9]+)":"[^"]*"' <<<"$status" | cksum - "${files[@]}"
 }
 
 # The time and the refresh_sum of the last refresh that found nothing to do. It expires, because the sum cannot tell
@@ -107,12 +128,40 @@ is_refresh_redundant() { # SUM
     [ "$sum" = "$1" ] && [ $((EPOCHSECONDS - since)) -lt $idle_refresh_max_s ]
 }
 
+# Asks one question. Without a reply, nothing counts as changed.
+have_servers_changed() {
+    local current
+    if [ "$role" = server ]; then
+        current=$(voter=$address list_voters 2>/dev/null) || return
+    else
+        current=$(list_etcd_hosts 2>/dev/null) || return
+    fi
+    [ -n "$current" ] && [ "$(sort -u <<<"$current")" != "$(printf '%s\n' "${servers[@]}" | sort)" ]
+}
+
+last_refresh=$run/last-refresh # the uptime at which the timer last ran one, or first fired
+
+is_refresh_due() {
+    local now last
+    read -r -d . now </proc/uptime
+    if [ ! -s $last_refresh ]; then
+        install -d -m 711 $run
+        echo "$now" >$last_refresh
+    fi
+    read -r last <$last_refresh
+    [ $((now - last)) -ge $refresh_interval_s ] || have_servers_changed || return
+    echo "$now" >$last_refresh
+}
+
 command_refresh() {
     local before sum=''
     check_operands 0 1 ADDRESS
     [[ ${operands[0]:-10.0.0.1} =~ ^$address_pattern$ ]] || usage_error "refresh: invalid address \"${operands[0]}\""
     if [ -w "$state" ] && [ -z "${operands[*]}$with_resolver$is_dry_run" ]; then
         load_identity
+        if [ -n "${ROLLCALL_CLUSTER_TIMER:-}" ] && runs_node && ! is_refresh_due; then
+            return 0
+        fi
         if [ "$role" != server ] && sum=$(refresh_sum 2>/dev/null) && is_refresh_redundant "$sum"; then
             return
         fi
@@ -127,6 +176,7 @@ command_refresh() {
         return
     fi
     follow_servers
+    [ ! -e "$units/$refresh_unit.timer" ] || put_refresh_units # An upgrade may have changed them.
     [ "$role" != server ] || update_known_hosts 2>/dev/null || : # It needs a running node, which the rest does not.
     if [ -n "$sum" ] && [ "$sum" = "$(refresh_sum 2>/dev/null)" ]; then
         put "$idle_refresh" 600 <<<"$EPOCHSECONDS $sum"

@@ -83,6 +83,14 @@ class FakeSystemdHost:
         """Applies what the server prints for these arguments of `rollcall cluster`."""
         return self.run("rollcall cluster join", server.run(f"rollcall cluster {arguments}").stdout)
 
+    def run_timers(self):
+        """From now on, the refresh runs at the interval of its timer, and when a program starts it."""
+        self.path("/run/units/timers").touch()
+        self.run("""unit=rollcall-cluster-refresh
+            while sleep "$(sed -n 's/^OnUnitInactiveSec=//p' /etc/systemd/system/$unit.timer)"; do
+                systemctl start $unit.service || :
+            done </dev/null &>/dev/null &""")
+
     def hosts(self):
         return json.loads(self.run("rollcall cluster list --json").stdout)
 

@@ -737,6 +737,84 @@ def test_an_idle_refresh_is_cheap_and_misses_no_change(boot, role):
     wait_until(lambda: web.run(refresh) and b.address in config.read_text())
 
 
+def listed_servers(host):
+    config = host.path(f"{host.etc}/client.conf.d/cluster.conf").read_text()
+    return set(re.findall(r"([0-9.]+):5380", config)) - {host.address}
+
+
+def wait_for_list(host, *servers):
+    """The limit tells this from the refresh that comes every minute."""
+    wait_until(lambda: listed_servers(host) == {server.address for server in servers}, deadline=40)
+
+
+@pytest.mark.costly
+def test_running_hosts_follow_the_servers_at_once(boot):
+    a, b, c, app, dead = boot("a", "b", "c", "app", "dead")
+    create_servers(a)
+    for host in app, dead:
+        host.join(a, f"invite --host {host.name} --write web")
+    dead.power_off()
+    a.run_timers()
+    app.run_timers()
+    for server in b, c:
+        server.join(a, f"invite --server {server.name}={server.address}")
+        server.run_timers()
+        wait_for_list(app, *{a, b, server})
+    a.power_off()
+    app.add_service("web")
+    wait_until(lambda: app.resolve(b, "web") == [app.address])
+    b.run("rollcall cluster remove a")
+    wait_for_list(app, b, c)
+
+
+@pytest.mark.costly
+def test_a_node_follows_the_servers_at_once(boot):
+    a, b, node = boot("a", "b", "node")
+    create_servers(a)
+    node.join(a, f"invite --node node={node.address} --write web")
+    a.run_timers()
+    node.run_timers()
+    b.join(a, f"invite --server b={b.address}")
+    wait_for_list(node, a, b)
+
+
+@pytest.mark.costly
+def test_a_right_list_of_servers_is_left_alone(boot):
+    a, app = boot("a", "app")
+    create_servers(a)
+    app.join(a, "invite --host app --write web")
+    app.path("/run/units/timers").touch()
+    a.run("systemctl restart rollcalld")
+    app.add_service("web")
+    wait_until(lambda: app.resolve(a, "web") == [app.address])
+    assert not app.path("/run/units/rollcall-cluster-refresh.service.starts").exists()
+
+    a.path("/run/units/timers").touch()
+    tick = "systemctl start rollcall-cluster-refresh.service"
+    a.run(tick)
+    assert count_processes(a, tick) < count_processes(a, "rollcall-cluster refresh") / 4
+    config = a.path(f"{a.etc}/client.conf.d/cluster.conf")
+    config.unlink()
+    a.run(f"echo -60 >/run/rollcall-cluster/last-refresh; {tick}")  # A minute has passed.
+    assert config.exists()
+
+
+@pytest.mark.costly
+def test_doctor_says_how_to_complete_the_list_of_servers(boot):
+    a, b, app = boot("a", "b", "app")
+    create_servers(a)
+    app.join(a, "invite --host app --write web")
+    assert "cluster refresh" not in app.attempt("rollcall doctor").stdout
+    b.join(a, f"invite --server b={b.address}")
+    a.run("rollcall cluster refresh")
+    report = app.attempt("rollcall doctor").stdout
+    assert re.search(f"warn.* lacks .*{b.address}", report) and "sudo rollcall cluster refresh\n" in report
+    a.run("systemctl stop rollcalld")
+    assert "sudo rollcall cluster refresh ADDRESS" in app.attempt("rollcall doctor").stdout
+    app.run(f"rollcall cluster refresh {b.address}")
+    assert "cluster refresh" not in app.attempt("rollcall doctor").stdout
+
+
 def copy_token(server, name, copies):
     """Stores tokens like `name` directly in etcd, because creating them one by one would take minutes."""
     etcdctl = "rollcall cluster etcdctl"

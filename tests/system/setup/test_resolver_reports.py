@@ -50,6 +50,14 @@ def overwrite_resolv_conf(site):
     site.list_servers(ROUTER)
 
 
+def test_a_running_agent_notices_enable_and_disable_before_its_next_lookup(site):
+    start_agent(site)
+    wait_for_state(site, "off")
+    for command, state in (ENABLE, "fresh"), ("rollcall resolver disable", "off"):
+        site.host.run(command)
+        wait_until(lambda: ask(site, "hosts")[0]["resolver"] == state, deadline=8)  # Lookups are 20 s apart.
+
+
 @pytest.mark.parametrize("has_resolved", [False, True], ids=["plain", "systemd-resolved"])
 def test_faults_are_logged_and_reported(site, has_resolved):
     if has_resolved:
