@@ -131,6 +131,20 @@ static int keep_other_registry(const char *path, const char *registry_id, struct
     return rc;
 }
 
+/* Lets a cluster node catch up with the writes that other nodes have acknowledged. If it cannot, its replica is still
+ * worth saving, because etcd may be lost. Any service will do for the request. */
+static int catch_up(struct client *c, struct err *e)
+{
+    struct reply reply;
+    int rc = client_call(c, (const char *const[]){"LIST", "backup", "CONSISTENT"}, 3, &reply, e);
+    if (rc != 0)
+        return rc;
+    if (reply.type == REPLY_ERROR && ascii_has_prefix(reply.text, "UNAVAILABLE"))
+        cli_fail(CLI_OK, "warning: the backup may lack the latest changes: %s", reply.text);
+    reply_fini(&reply);
+    return 0;
+}
+
 /* Reads the registry over an open connection, and writes it to x->path. With a `directory`, it first chooses that path
  * there, and stores it in `path`. Returns 0 or an error. */
 static int write_backup(struct export *x, struct client *c, const char *directory, char path[PATH_MAX],
@@ -139,7 +153,9 @@ static int write_backup(struct export *x, struct client *c, const char *director
     struct server_info info;
     struct buf head = {0};
     bool has_private = false;
-    int rc = server_info_read(c, &info, e);
+    int rc = catch_up(c, e);
+    if (rc == 0)
+        rc = server_info_read(c, &info, e);
     if (rc != 0)
         return rc;
     info.registry_id[strspn(info.registry_id, "0123456789abcdef-")] = '\0';

@@ -19,6 +19,7 @@ from dns.rcode import NOERROR, NXDOMAIN, SERVFAIL
 from capabilities import need_namespaces
 from dns_client import DnsClient
 from ports import free_ports
+from tcp_proxy import TcpProxy
 from waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.seconds(180)
@@ -142,8 +143,25 @@ def random_options(rng):
 
 def backup(node):
     """Returns the lines of a backup, without its time and registry ID."""
-    node.call("LIST", "web", "CONSISTENT")
     return node.cli("backup", "-").stdout.splitlines()[1:]
+
+
+def test_a_backup_has_the_writes_of_other_nodes_or_says_that_it_may_not(cluster):
+    c = cluster(nodes=1)
+    host, port = c.etcd.endpoints.split(":")
+    with TcpProxy((host, int(port))) as proxy:
+        behind = c.add("behind", options={"etcd.endpoints": proxy.address})
+        behind.call("REGISTER", "web", "10.0.0.1", 80, "ID", "early", "TTL", 0)
+        proxy.block()
+        c[0].call("REGISTER", "web", "10.0.0.2", 80, "ID", "late", "TTL", 0)
+        rescued = behind.cli("backup", "-")  # It may be all that is left of a lost etcd.
+        assert '"early"' in rescued.stdout and "may lack the latest changes" in rescued.stderr
+
+        def current_backup():
+            done = behind.cli("backup", "-")
+            return "may lack" not in done.stderr and done.stdout
+        proxy.unblock()
+        assert '"late"' in wait_until(current_backup)
 
 
 def test_backup_is_identical_at_every_node_and_after_a_restore(cluster):
@@ -162,7 +180,6 @@ def test_backup_is_identical_at_every_node_and_after_a_restore(cluster):
     expected = backup(c[0])
     assert "body=secret" in "".join(expected)
     assert sum(len(i.get("checks", [])) for i in json.loads("{" + "".join(expected))["services"]) == n_checks
-    c[1].call("LIST", "web", "CONSISTENT")
     c[1].cli("backup", c[1].path("backup.json"))
     for name in "xy":
         c.add(name, options={"etcd.prefix": "/empty/"})
