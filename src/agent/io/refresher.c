@@ -27,6 +27,11 @@ static bool is_application_host(void)
     return sscanf(identity, "%*s %*s %15s", role) == 1 && strcmp(role, "host") == 0;
 }
 
+static bool are_same_servers(const char *a, const char *b)
+{
+    return client_servers_are_among(a, b) && client_servers_are_among(b, a);
+}
+
 int refresher_compare(struct refresher *r, struct client *c, struct err *e)
 {
     if (!is_application_host())
@@ -39,9 +44,7 @@ int refresher_compare(struct refresher *r, struct client *c, struct err *e)
     server_info_field(reply_text(&info, ""), "etcd_hosts", servers, sizeof(servers));
     reply_fini(&info);
 
-    const char *listed = c->options->server;
-    bool is_current =
-        servers[0] == '\0' || (client_servers_are_among(servers, listed) && client_servers_are_among(listed, servers));
+    bool is_current = servers[0] == '\0' || are_same_servers(servers, c->options->server);
     r->n_starts_left = is_current ? 0 : STARTS;
     if (!is_current)
         log_event(LOG_LEVEL_INFO, "servers_changed", "servers", servers, NULL);
