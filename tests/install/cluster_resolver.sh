@@ -252,6 +252,8 @@ test_new_domain() {
     for host in a b c; do
         succeeds on $host sh -ec 'rm /etc/rollcall/conf.d/lab.conf; systemctl reload rollcalld'
     done
+    refresh d # Otherwise the next `enable` would have to reload systemd-resolved, which refuses queries meanwhile.
+    fails on d sh -c 'resolvectl domain | grep lab.example.com'
 }
 
 # Records each lookup that fails from now on.
