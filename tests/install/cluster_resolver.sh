@@ -253,7 +253,7 @@ test_new_domain() {
         succeeds on $host sh -ec 'rm /etc/rollcall/conf.d/lab.conf; systemctl reload rollcalld'
     done
     refresh d # Otherwise the next `enable` would have to reload systemd-resolved, which refuses queries meanwhile.
-    fails on d sh -c 'resolvectl domain | grep lab.example.com'
+    fails on d grep -r lab.example.com /etc/systemd/resolved.conf.d
 }
 
 # Records each lookup that fails from now on.
