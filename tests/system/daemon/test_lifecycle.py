@@ -188,6 +188,8 @@ def test_connections_are_refused_while_the_store_closes(server):
         try:
             with socket.create_connection((s.registry_host, s.registry_port), 1):
                 return False
+        except ConnectionResetError:  # It was in the queue when the listener closed.
+            return False
         except ConnectionRefusedError:
             return True
 
