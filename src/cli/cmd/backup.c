@@ -139,7 +139,7 @@ static int catch_up(struct client *c, struct err *e)
     int rc = client_call(c, (const char *const[]){"LIST", "backup", "CONSISTENT"}, 3, &reply, e);
     if (rc != 0)
         return rc;
-    if (reply.type == REPLY_ERROR && ascii_has_prefix(reply.text, "UNAVAILABLE"))
+    if (reply_is_unavailable(&reply))
         cli_fail(CLI_OK, "warning: the backup may lack the latest changes: %s", reply.text);
     reply_fini(&reply);
     return 0;
