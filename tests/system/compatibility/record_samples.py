@@ -13,6 +13,8 @@ from pathlib import Path
 import pytest
 
 import etcd_server
+from fake_engine import FakeEngine
+from fake_engine_host import WEB, FakeEngineHost
 from lone_host import LoneHost
 from upstream import Upstream
 from waiting import wait_until
@@ -94,7 +96,11 @@ def fill(servers, samples):
             client.execute_command("REGISTER", "idle", f"10.0.8.{number}", 80, "ID", name, "HOLDER", "agent-3",
                                    "CHECK", "agent:port initial=passing")
         client.execute_command("REPORT", "idle", "closed", "CRITICAL", "nothing listens", "CHECK", "agent:port")
-        client.execute_command("HOSTINFO", "agent-3", "app3", "10.0.8.1", "2.1.0", "fresh", "INVALIDFILE")
+        client.execute_command("HOSTINFO", "agent-3", "app3", "10.0.8.1", "2.1.0", "fresh", "INVALIDFILE",
+                               "SKIPPED", "web hidden it has no port\n", "ADDRESSES", "10.0.8.1,2001:db8::8")
+        client.execute_command("REGISTER", "awaited", "10.0.9.1", 80, "ID", "back", "TTL", 0)
+        for words in ["DRAIN"], ["SERVICES", "KEEP"], ["OFF"]:
+            client.execute_command("HOST", "10.0.9.1", *words)
     with s.redis(password=(samples / "shop.token").read_text().strip()) as client:
         client.execute_command("HOST", "@127.0.0.1", "DRAIN", "reboot", "MACHINE", 4711)
     rollcall("silence", "--note=planned", "api", "365d")
@@ -157,3 +163,13 @@ def test_agent(server, start_agent, samples, tmp_path):
     with socket.create_server(("127.0.0.2", 6379)):
         start_agent(s, env={"STATE_DIRECTORY": str(samples / "agent")})
         wait_until(lambda: s.query_records(s.name("cache")) and list(samples.glob("agent/open-ports/*.tcp")))
+
+
+def test_labels_of_images(server, start_agent, samples, tmp_path):
+    s = server()
+    with FakeEngine(s.path("engine.sock"), "docker-1.52") as engine:
+        host = FakeEngineHost(s, engine, start_agent)
+        web = engine.run("web", WEB, image_labels={"rollcall.tags": "of-the-image"})
+        host.start_agent(env={"STATE_DIRECTORY": str(tmp_path)})
+        host.wait_served(web)
+    shutil.copyfile(tmp_path / "image-labels", samples / "agent/image-labels")

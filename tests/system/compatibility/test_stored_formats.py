@@ -15,6 +15,8 @@ import redis
 import store_file
 from agent_site import put
 from dns_client import DnsClient
+from fake_engine import FakeEngine
+from fake_engine_host import WEB, FakeEngineHost
 from listing import ids, listed
 from ports import free_ports
 from rollcall_server import Server, ServerError
@@ -115,6 +117,18 @@ def assert_has_ports_and_hosts(s, samples):
     assert is_before(samples, "2.2") or "a file is invalid" in rollcall(s, samples, "hosts").stdout
 
 
+def assert_has_details_of_hosts(s, samples):
+    """A host's addresses and skipped containers, and the services that the end of its drain waits for."""
+    if is_before(samples, "4.0"):
+        return
+    [host] = (host for host in json.loads(rollcall(s, samples, "hosts", "--json").stdout) if host["name"] == "app3")
+    assert host["addresses"] == "10.0.8.1,2001:db8::8"
+    assert host["skipped"] == [{"service": "web", "container": "hidden", "reason": "it has no port"}]
+    with s.redis(password=(samples / "admin.token").read_text().strip()) as client:
+        assert client.execute_command("HOST", "10.0.0.4", "SERVICES") == ["web"]
+        assert client.execute_command("HOST", "10.0.9.1", "SERVICES") == ["awaited"]
+
+
 def assert_has_hold_and_silence(s, samples):
     assert "planned" in rollcall(s, samples, "silence").stdout
     assert "blocked" in rollcall(s, samples, "register", "web", "10.0.0.5", 80, "--id=held", check=False).stderr
@@ -143,6 +157,7 @@ def test_sqlite_store_and_resolver_cache(server, samples):
     assert_has_grades(s, samples)
     assert_has_names(s, samples)
     assert_has_ports_and_hosts(s, samples)
+    assert_has_details_of_hosts(s, samples)
     assert s.query_records(s.name("db")) == ["203.0.113.7"]
     assert "store_damaged" not in s.log()
     s.stop()
@@ -203,6 +218,7 @@ def test_etcd(cluster, samples):
     assert_has_grades(node, samples)
     assert_has_names(node, samples)
     assert_has_ports_and_hosts(node, samples)
+    assert_has_details_of_hosts(node, samples)
     assert_has_hold_and_silence(node, samples)
     assert "invalid_etcd_value" not in node.log()
     assert {key for key in values if re.match("/rollcall/(instances|settings)/", key)} <= set(c.etcd.keys())
@@ -244,8 +260,25 @@ def test_agent_state(server, start_agent, samples, tmp_path):
     wait_until(lambda: ids(s, "cache"))
 
 
-@pytest.mark.parametrize("samples", [path for path in RELEASES if (path / "state/open-ports").exists()], indirect=True,
-                         ids=lambda path: path.name)
+def releases_with(name):
+    return pytest.mark.parametrize("samples", [path for path in RELEASES if (path / name).exists()], indirect=True,
+                                   ids=lambda path: path.name)
+
+
+@releases_with("agent/image-labels")
+def test_labels_of_a_deleted_image(server, start_agent, samples):
+    s = server()
+    with FakeEngine(s.path("engine.sock"), "docker-1.52") as engine:
+        host = FakeEngineHost(s, engine, start_agent)
+        web = engine.run("web", WEB, image_labels={"rollcall.tags": "of-the-image"})
+        [web.image] = json.loads((samples / "agent/image-labels").read_text())
+        web.has_image = False
+        host.start_agent(env={"STATE_DIRECTORY": str(samples / "agent")})
+        host.wait_served(web)
+        assert not host.listed(web)[0]["tags"]
+
+
+@releases_with("state/open-ports")
 @pytest.mark.parametrize("state", ["agent", "state"], ids=["agent", "server"])
 def test_remembered_port(server, start_agent, lone_host, samples, tmp_path, state):
     """The agent or the server has seen a listener, which is gone now."""
