@@ -747,7 +747,7 @@ def test_axe_finds_nothing_serious(page, axe, is_dark, width):
 
 
 def test_readme_screenshot(page, tmp_path):
-    """Set ROLLCALL_PICTURE=docs/page.png to update the screenshot in the README, and shrink it with pngquant."""
+    """Set ROLLCALL_PICTURE=docs/page.png to update the screenshot in operations.md, and shrink it with pngquant."""
     b = page.page
     others = "auth billing catalogue checkout inventory mailer orders search-api".split()
     for net, name in enumerate([*others, "user_service"]):
