@@ -18,7 +18,8 @@ of the cases are meant for runs of 120 s on an idle core.
 - A reboot is a loss of power: the host's link goes down, and its agent is killed.
 - In a switchover, only the primary serves requests. rollcall has a tag check. Consul has none, so it checks the role
   as the instance's health, and its standbys always answer 503, because it would serve those that answer 429. In the
-  case without a tag check, both systems have only the health check, which the standbys fail."""
+  case without a tag check, both systems have only the health check, which the standbys fail.
+- With --baseline, each of rollcall's layouts also runs with that release. Choose few, or the machine is not idle."""
 
 import os
 import resource
@@ -48,12 +49,18 @@ PREPARATION_S = 40  # for the progress output
 Column = namedtuple("Column", "title kind start needs", defaults=(None,))
 
 
+def layouts(kind, build):
+    return {
+        "server": Column("server", kind, partial(ServerChecks, Rollcall, build)),
+        "agent": Column("agents", kind, partial(AgentChecks, Rollcall, build)),
+        "cluster": Column("cluster", kind, partial(ServerChecks, RollcallCluster, build), "etcd"),
+        "cluster-agent": Column("cluster, agents", kind, partial(AgentChecks, RollcallCluster, build), "etcd"),
+    }
+
+
 def choose_columns(args, progress):
     known = {
-        "server": Column("server", OURS, partial(ServerChecks, Rollcall, args.build)),
-        "agent": Column("agents", OURS, partial(AgentChecks, Rollcall, args.build)),
-        "cluster": Column("cluster", OURS, partial(ServerChecks, RollcallCluster, args.build), "etcd"),
-        "cluster-agent": Column("cluster, agents", OURS, partial(AgentChecks, RollcallCluster, args.build), "etcd"),
+        **layouts(OURS, args.build),
         "consul-2s": Column("Consul 2 s", CONSUL, partial(ConsulChecks, "2s"), "consul"),
         "consul-10s": Column("Consul 10 s", CONSUL, partial(ConsulChecks, "10s"), "consul"),
     }
@@ -69,7 +76,9 @@ def choose_columns(args, progress):
             progress.say(f"everyday: {key} is left out, because {column.needs} is not installed")
     if args.baseline:
         build = os.path.abspath(args.baseline)
-        columns["baseline"] = Column(servers.version(build), BASELINE, partial(ServerChecks, Rollcall, build))
+        for key, column in layouts(BASELINE, build).items():
+            if key in columns:
+                columns[f"baseline-{key}"] = column._replace(title=f"{servers.version(build)}, {column.title}")
     return columns
 
 

@@ -9,7 +9,6 @@ A system has one service for each type of check. It offers the same operations a
     name_servers                    the hosts that answer queries"""
 
 import json
-import os
 import urllib.request
 
 import servers
@@ -101,8 +100,9 @@ class RollcallAgents:
 
     def start(self, host):
         addresses = ",".join(f"{server.address}:5380" for server in self.name_servers)
-        start_logged(host, os.environ["ROLLCALL"], "agent", "--server", addresses, "--address", host.address,
-                     "--engine", "none", "--services", self.directory(host))
+        client = self.base.nodes[self.name_servers[0]].client  # of the servers' release
+        start_logged(host, client, "agent", "--server", addresses, "--address", host.address, "--engine", "none",
+                     "--services", self.directory(host))
 
     def directory(self, host):
         return host.directory / f"services-{len(self.name_servers)}"
