@@ -143,6 +143,12 @@ def test_server_starts_although_the_meant_value_conflicts(server):
     assert run_test(s).returncode == 1
 
 
+def test_a_start_with_a_conflicting_value_keeps_the_copy_of_the_shared_settings(server):
+    s = server(config='[dns]\ndomain = "corp.internal"\n[forward corp.internal]\nupstreams = 127.0.0.9\n',
+               dev=False, options=SQLITE, files={"shared-settings": "# version 1 at 1\n[dns]\nttl = 7s\n"})
+    wait_until(lambda: "ttl = 7s" in s.cli("config", "show").stdout, TIMEOUT_S, "the shared settings")
+
+
 def test_correction_ends_the_alert(server):
     s = server(config=NOTIFY + "services = web;\n")
     wait_until(lambda: "rollcalld.conf:5" in alerts(s), TIMEOUT_S, "the alert")
