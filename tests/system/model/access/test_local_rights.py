@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import re
+import resource
 import shutil
 import signal
 import socket
@@ -239,6 +240,18 @@ def test_server_asks_again_after_a_handover(installed):
         assert c.call("RENEW", "db", "a").startswith("UNAVAILABLE")
         assert is_refused(call(tcp(s), "RENEW db a"))
         assert old.wait() == 0
+        assert c.call("RENEW", "db", "a") > 0
+
+
+def test_server_asks_again_after_it_has_lacked_descriptors(installed):
+    s = installed()
+    with RespClient(tcp(s)) as c:
+        assert c.call("PING") == "PONG"
+        limits = resource.prlimit(s.process.pid, resource.RLIMIT_NOFILE)
+        resource.prlimit(s.process.pid, resource.RLIMIT_NOFILE, (0, limits[1]))
+        reply = c.call("RENEW", "db", "a")
+        resource.prlimit(s.process.pid, resource.RLIMIT_NOFILE, limits)
+        assert reply.startswith("UNAVAILABLE")
         assert c.call("RENEW", "db", "a") > 0
 
 
