@@ -138,10 +138,15 @@ class Workspace:
         finally:
             self.recompile(objects, CFLAGS)
         self.require(self.make("all"))
-        self.original.mkdir(exist_ok=True)
-        for name in ("rollcalld", "rollcall", "rollcall-agent"):
-            shutil.copy(self.build / name, self.original / name)
+        self.save_programs()
         return sorted(filter(None, programs), key=lambda program: program.seconds), executable
+
+    def save_programs(self):
+        """Copies the programs, scripts and units to `original`, because tests look for them beside the client."""
+        shutil.copytree(self.build / "contrib", self.original / "contrib", dirs_exist_ok=True)
+        for path in self.build.glob("rollcall*"):
+            if path.is_file() and os.access(path, os.X_OK):
+                shutil.copy(path, self.original)
 
     def objects_below(self, directories):
         """Returns the object files in the directories, except those whose source has left the build."""
