@@ -110,8 +110,8 @@ static enum lease_outcome on_error(struct lease *l, enum lease_request request, 
         return OUTCOME_IGNORED; /* An earlier error explains this one, or the report is repeated after REGISTER. */
     if (reply_is_error(reply, "NOLEASE")) {
         forget_registration(l);
-        /* After a change of token, the instance is still there, and a client that is stopping must remove it. */
-        l->may_be_on_server = request == SEND_RENEW && l->goal == LEASE_DRAINED;
+        /* After a change of token, the instance is still there. A client that does not replace it must remove it. */
+        l->may_be_on_server = request == SEND_RENEW && l->goal != LEASE_SERVED;
         return OUTCOME_IGNORED;
     }
 

@@ -199,6 +199,27 @@ def test_a_refusal_is_shown_only_to_those_who_may_know_of_it(server, start_agent
         assert skipped(s, *other) == {} and "web1" not in s.cli(*other, "explain", "web", check=False).stdout
 
 
+def test_a_skipped_container_leaves_although_another_token_has_registered_it(server, start_agent, tmp_path):
+    """`cluster init` changes the agent's token and sets routable_only."""
+    old, new = "o" * 20, "n" * 20
+    for name, text in ("old", old), ("new", new), ("tokens", f"old {old} admin\nnew {new} write=*\n"):
+        (tmp_path / name).touch(0o600)
+        (tmp_path / name).write_text(text)
+    s = server(options={"access.tokens": tmp_path / "tokens"})
+    with FakeEngine(s.path("engine.sock")) as engine:
+        host = FakeEngineHost(s, engine, start_agent)
+        hidden, published = engine.run("hidden", WEB), engine.run("published", WEB, published=("0.0.0.0", 8080))
+        host.start_agent("--token-file", tmp_path / "old")
+        wait_until(lambda: len(host.served()) == 2)
+        host.agent.stop()
+        engine.stop()  # The agent tries to renew what it finds, until the engine has listed the containers.
+        host.start_agent("--token-file", tmp_path / "new", "--routable-only")
+        host.agent.wait_log("event=connected")
+        engine.start()
+        host.agent.wait_log(f"event=deregistered service=web id={hidden.id[:12]}")
+        wait_until(lambda: host.served() == [(HOST, published.published[1])])
+
+
 @pytest.mark.parametrize("text", ["web", "web web1 no line ending", "web web1 " + "x" * 500 + "\n", "a b c\n" * 3000])
 def test_a_malformed_list_changes_nothing(server, text):
     s = server()

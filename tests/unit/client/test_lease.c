@@ -185,6 +185,9 @@ static void test_predecessors_instance(void **state)
     l.goal = LEASE_KEPT;
     assert_plan(&l, CHANGES, "");
     assert_plan(&l, RENEWAL, "renew");
+    (void)reject(&l, SEND_RENEW, "NOLEASE another token has registered it");
+    l.goal = LEASE_REMOVED;
+    assert_plan(&l, CHANGES, "deregister");
 }
 
 static void test_instance_is_removed_if_the_reply_to_register_was_lost(void **state)
