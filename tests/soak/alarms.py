@@ -75,10 +75,15 @@ def start_backends(stack, host, directory, authority):
     return backends, instances
 
 
+def nft(host, *words):
+    with host:
+        return tools.Tool("nft").accepts(*words)
+
+
 def lose_packets(host, ports):
     ports = ", ".join(map(str, ports))
     drop = f"numgen random mod 100 < {LOSS_PERCENT} counter drop"
-    host.run(tools.find("nft"), f"""table inet loss {{ chain input {{ type filter hook input priority 0;
+    nft(host, f"""table inet loss {{ chain input {{ type filter hook input priority 0;
         tcp dport {{ {ports} }} {drop}; tcp sport {{ {ports} }} {drop}; }}; }}""")
 
 
@@ -121,7 +126,7 @@ def run(args, log):
         pauses, reloads = disturb(backends, args.alarm_minutes * 60, random.Random(args.seed), log)
         after = server.call("INFO")
         removals = [line for line in server.log()[log_len:].splitlines() if "critical" in line]
-        rules = host.run(tools.find("nft"), "list", "ruleset").split()
+        rules = nft(host, "list", "ruleset").split()
     dropped = sum(int(rules[at + 1]) for at, word in enumerate(rules) if word == "packets")
     probes = int(after["probes_started"]) - int(before["probes_started"])
     changes = int(after["state_changes_total"]) - int(before["state_changes_total"])
