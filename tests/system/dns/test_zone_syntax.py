@@ -1,5 +1,5 @@
 """rollcalld serves the same records from a zone file as BIND and NSD, and rejects a file that both reject. Where the
-two disagree, either result is correct."""
+two disagree, either result is correct. Only rollcalld takes a comma in a name for a typo, unless it is escaped."""
 
 import os
 import random
@@ -109,6 +109,8 @@ class Loaders:
         error = self.reload()
         if error is not None and not re.search(r"/(zone|hosts):\d+: ", error):
             return f"no file and line: {error}"
+        if error is not None and r'unexpected character \",\" in the name' in error:
+            return self.difference(text.replace(",", r"\044", 1))
         if error is not None and self.nsd() is None:
             return None
         rrsets = self.bind()
