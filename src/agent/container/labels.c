@@ -104,6 +104,15 @@ static int read_weight(struct labels *l, const char *key, const char *value, str
     return 0;
 }
 
+static int read_renew_timeout(struct labels *l, const char *key, const char *value, struct err *e)
+{
+    uint64_t seconds;
+    l->renew_timeout = value;
+    if (!number_parse(value, 0, RENEW_TIMEOUT_LIMIT_S, &seconds))
+        return reject(key, value, "a number of seconds up to " CSTR_OF(RENEW_TIMEOUT_LIMIT_S) ", such as 20", e);
+    return 0;
+}
+
 static int read_network(struct labels *l, const char *key, const char *value, struct err *e)
 {
     l->network = value;
@@ -146,7 +155,7 @@ static const struct label_row {
     {"service", read_service}, {"port", read_port},     {"port.", read_named_port},
     {"tags", read_tags},       {"weight", read_weight}, {"network", read_network},
     {"address", read_address}, {"check", read_check},   {"check.", read_check},
-    {"ignore", read_ignore},   {"id", read_id},
+    {"ignore", read_ignore},   {"id", read_id},         {"renew-timeout", read_renew_timeout},
 };
 #define N_ROWS ARRAY_LEN(label_rows)
 
@@ -188,7 +197,8 @@ static void warn_unknown(const char *key, struct buf *warnings)
     if (nearest_best(&nearest) != NULL)
         buf_printf(warnings, "did you mean " PREFIX "%s?\n", nearest_best(&nearest));
     else
-        buf_puts(warnings, "the labels are service, id, port, tags, weight, network, address, check and ignore\n");
+        buf_puts(warnings, "the labels are service, id, port, tags, weight, network, address, check, renew-timeout "
+                           "and ignore\n");
 }
 
 /* ── the labels of a container ── */

@@ -28,7 +28,7 @@ struct label_check {
 struct labels {
     const char *service; /* NULL if the container is not to be registered */
     const char *project; /* the Compose project, if `service` comes from Compose */
-    const char *id, *weight, *network, *address;
+    const char *id, *weight, *network, *address, *renew_timeout;
     bool has_port;
     struct container_port port;
     struct label_port ports[LABELS_LIST_MAX];

@@ -111,6 +111,7 @@ static int build_spec(const json_t *container, const struct labels *l, const str
         .address = ep->address,
         .port = port,
         .weight = l->weight,
+        .renew_timeout = l->renew_timeout,
         .tags = l->tags,
         .n_tags = l->n_tags,
         .ports = ports,

@@ -22,6 +22,8 @@
 #define RENEWALS_PER_TIMEOUT    4
 #define RENEW_INTERVAL_MS       (RENEW_TIMEOUT_DEFAULT_S * 1000 / RENEWALS_PER_TIMEOUT)
 
+#define RENEW_TIMEOUT_LIMIT_S 86400
+
 #define SOURCE_MAX     200 /* bytes */
 #define KEEPER_MAX     160 /* bytes */
 #define HOLDER_MAX     64  /* bytes */
@@ -71,7 +73,7 @@
         .type = ATTR_STRING, .max = IP_ADDRESS_TEXT_MAX - 1) \
     ONE(RENEW_TIMEOUT, renew_timeout, "RENEW_TIMEOUT seconds", "renew-timeout", "SECONDS", \
         "count the client as silent after this time without a renewal; 0 is off (default: 10 for run and --keep)", \
-        .type = ATTR_NUMBER, .max = 86400) \
+        .type = ATTR_NUMBER, .max = RENEW_TIMEOUT_LIMIT_S) \
     ONE(OWN_ADDRESS, own_address, "OWN_ADDRESS", "own-address", NULL, \
         "if bound, be critical while the node lacks the address (default: set by the server)", .type = ATTR_FLAG) \
     ONE(SOURCE, source, "SOURCE text", "source", "TEXT", "what defines the instance, such as a file or a container", \

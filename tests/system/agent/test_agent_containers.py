@@ -559,6 +559,15 @@ def test_one_engine_on_two_sockets(host):
     assert not host.log_lines("level=warn") and not host.log_lines("level=error")
 
 
+def test_a_label_sets_the_renew_timeout(host):
+    timeouts = {host.engine.run("usual", WEB): 10,
+                host.engine.run("patient", {**WEB, "rollcall.renew-timeout": "20"}): 20,
+                host.engine.run("off", {**WEB, "rollcall.renew-timeout": "0"}): 0}
+    host.start_agent()
+    host.wait_served(*timeouts)
+    assert {container: host.listed(container)[0]["renew_timeout"] for container in timeouts} == timeouts
+
+
 def test_bad_labels_are_reported_once_and_harm_no_other_container(host):
     bad = host.engine.run("bad", {**WEB, "rollcall.check": "script:reboot"})
     typo = host.engine.run("typo", {**WEB, "rollcall.wieght": "2"})

@@ -39,13 +39,14 @@ class MultiServerSite(AgentSite):
             self.start_node(number, **{"store.type": "etcd", "etcd.endpoints": self.etcd.endpoints,
                                        "etcd.node": f"node{number}"})
 
-    def add(self, number, client, nodes):
-        """Starts a backend and its client, which is "agent", "run" or "keep". Returns the client."""
+    def add(self, number, client, nodes, **keys):
+        """Starts a backend and its client, which is "agent", "run" or "keep". Returns the client. `keys` go into the
+        agent's service file."""
         address = self.network[number].address
         self.listen(address, 80)
         self.addresses.append(address)
         if client == "agent":
-            service = {"name": "web", "port": 80, "check": "tcp://"}
+            service = {"name": "web", "port": 80, "check": "tcp://", **keys}
             return self.agent(address, service, servers=nodes, options=("--address", address))
         if client == "run":
             return self.client(address, "run", "--service", "web", "--address", address, "--port", 80,
@@ -134,6 +135,19 @@ def test_a_dead_host_is_suspected_and_a_stalled_process_is_not(site):
     with site.network[5]:
         assert {pairs(event)["event"] for event in node.call("EVENTS")} <= {"registered", "passing", "service_up"}
     assert "its host has just stopped answering" in node.log()
+
+
+@pytest.mark.extended
+def test_a_longer_renew_timeout_keeps_a_paused_host(site):
+    site.start_node(0)
+    site.add(1, "agent", site.servers, renew_timeout=20)
+    for number in 2, 3, 4:
+        site.add(number, "agent", site.servers)
+    site.settle()
+    site.network.cut(1)
+    site.network.cut(2)
+    site.expect_suspicion(2)
+    stays(lambda: site.serves(2), STALL_S)
 
 
 @pytest.mark.extended
