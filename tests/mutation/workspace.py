@@ -143,7 +143,8 @@ class Workspace:
 
     def save_programs(self):
         """Copies the programs, scripts and units to `original`, because tests look for them beside the client."""
-        shutil.copytree(self.build / "contrib", self.original / "contrib", dirs_exist_ok=True)
+        if (self.build / "contrib").is_dir():
+            shutil.copytree(self.build / "contrib", self.original / "contrib", dirs_exist_ok=True)
         for path in self.build.glob("rollcall*"):
             if path.is_file() and os.access(path, os.X_OK):
                 shutil.copy(path, self.original)
