@@ -7,11 +7,13 @@
  * projects may be two versions of one service. */
 #include "agent/container/labels.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "agent/container/objects.h"
 #include "agent/container/registrator.h"
 #include "base/array.h"
+#include "base/duration.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
@@ -106,10 +108,12 @@ static int read_weight(struct labels *l, const char *key, const char *value, str
 
 static int read_renew_timeout(struct labels *l, const char *key, const char *value, struct err *e)
 {
-    uint64_t seconds;
-    l->renew_timeout = value;
-    if (!number_parse(value, 0, RENEW_TIMEOUT_LIMIT_S, &seconds))
-        return reject(key, value, "a number of seconds up to " CSTR_OF(RENEW_TIMEOUT_LIMIT_S) ", such as 20", e);
+    uint64_t ms;
+    if (duration_parse(value, &ms) != 0 || ms > RENEW_TIMEOUT_LIMIT_S * 1000)
+        return reject(key, value, "a duration of at most a day, such as 20s", e);
+    char seconds[DURATION_TEXT_MAX];
+    snprintf(seconds, sizeof(seconds), "%u", (unsigned)(ms + 999) / 1000);
+    l->renew_timeout = arena_copy(&l->strings, seconds, strlen(seconds));
     return 0;
 }
 

@@ -560,9 +560,9 @@ def test_one_engine_on_two_sockets(host):
 
 
 def test_a_label_sets_the_renew_timeout(host):
-    timeouts = {host.engine.run("usual", WEB): 10,
-                host.engine.run("patient", {**WEB, "rollcall.renew-timeout": "20"}): 20,
-                host.engine.run("off", {**WEB, "rollcall.renew-timeout": "0"}): 0}
+    timeouts = {host.engine.run("usual", WEB): 10}
+    for text, seconds in ("20", 20), ("20s", 20), ("1m30s", 90), ("500ms", 1), ("1d", 86400), ("0", 0):
+        timeouts[host.engine.run(f"after-{text}", {**WEB, "rollcall.renew-timeout": text})] = seconds
     host.start_agent()
     host.wait_served(*timeouts)
     assert {container: host.listed(container)[0]["renew_timeout"] for container in timeouts} == timeouts
