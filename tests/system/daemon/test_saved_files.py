@@ -8,9 +8,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-import redis
 
 from certificates import reload
+from resp_client import RespClient
 from waiting import TIMEOUT_S, wait_until
 
 MARK = "\ufeff"
@@ -43,10 +43,9 @@ def addresses(s, name):
 
 
 def accepts(s, secret):
-    try:
-        return s.redis().execute_command("AUTH", secret)
-    except redis.RedisError:
-        return False
+    """Newer versions of python3-redis send another command first, and fail without a password."""
+    with RespClient((s.registry_host, s.registry_port)) as client:
+        return client.call("AUTH", secret) == "OK"
 
 
 def is_closed(s):

@@ -26,9 +26,7 @@ WEB = "/v1/health/service/web"
 
 
 def fill(s, n, token=""):
-    pipe = s.redis().pipeline(transaction=False)
-    if token:
-        pipe.execute_command("AUTH", token)
+    pipe = s.redis(password=token or None).pipeline(transaction=False)
     for i in range(n):
         pipe.execute_command("REGISTER", "web", f"10.0.{i // 250}.{i % 250 + 1}", 80, "ID", f"i{i}", "PRIORITY", i % 3)
     pipe.execute()
