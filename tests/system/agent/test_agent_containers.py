@@ -296,7 +296,7 @@ def test_the_lowest_open_port_is_served(host, health):
         assert wait_until(host.served) == [(address, web.port)]
         lower.listen()
         wait_until(lambda: host.served() == [(address, late)])
-    assert alerts(host.server, "web") == []
+        assert alerts(host.server, "web") == []
 
 
 @pytest.mark.extended

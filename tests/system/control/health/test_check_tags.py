@@ -17,7 +17,7 @@ from ports import free_ports
 from waiting import wait_until
 
 A, B = "127.0.0.2", "127.0.0.3"
-FAST = "interval=100ms"
+FAST = "interval=100ms timeout=10s"
 
 
 class Pair:

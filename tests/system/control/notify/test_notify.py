@@ -126,7 +126,8 @@ def test_notifier_without_grouping_reports_every_crash(server):
 
 
 def test_crash_loop_is_reported_although_the_instance_is_served(server):
-    s = server(config=CONFIG + "events = crashed\n", options=SQLITE)
+    # A loop is one alert, so a message about an earlier crash would be the only one.
+    s = server(config=CONFIG.replace("300ms", "5s") + "events = crashed\n", options=SQLITE)
     registration = ("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h", "SOURCE", "container web1 on app1")
     s.call(*registration)
     for _ in range(3):
