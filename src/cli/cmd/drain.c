@@ -210,8 +210,7 @@ static int check_coverage(struct cli *cli, const struct drain_request *request, 
     if (missed.len > 0)
         cli_fail(CLI_OK, "%s%s does not cover %s%s", if_not == CLI_OK ? "warning: " : "",
                  request->scope.is_self ? "--self" : request->host, buf_cstr(&missed),
-                 if_not == CLI_OK ? ""
-                                  : " first (if that is refused too, drain them singly), or add --only or --except");
+                 if_not == CLI_OK ? "" : " (or drain them singly), and try again; otherwise add --only or --except");
     buf_fini(&missed);
     return *is_covered || if_not == CLI_OK ? CLI_OK
                                            : cli_fail(status != CLI_OK ? status : if_not, "nothing was drained");

@@ -263,8 +263,8 @@ int coverage_find_missed(struct cli *cli, const struct disruption_scope *scope, 
         buf_putc(missed, ' ');
         screen_text(missed, reply_field_text(instance, "id", ""));
     }
-    if (missed->len > 0)
-        buf_printf(missed, "; use --host %s for them", buf_cstr(&s.remedy));
+    if (missed->len > 0) /* The address may be an appliance's, whose drain would take a working service away. */
+        buf_printf(missed, "; use --host %s for them if they stop with the host", buf_cstr(&s.remedy));
     survey_fini(&s);
     return status;
 }

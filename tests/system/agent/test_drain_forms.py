@@ -285,6 +285,14 @@ def test_a_host_with_two_addresses(start_network, server, start_agent, tmp_path)
         s.cli("drain", "db", "a")
         assert is_safe("h1")
 
+        register(s, "backup", "a", appliance)
+        words = "--host", "h1", *NO_WAIT, "--except", "api", "--except", "nas"
+        advice = drain(s, *words).stderr
+        assert f"--host {appliance} for them if they stop with the host" in advice and "--except" in advice
+        with CliProcess(s, "drain", *words, "--except", "backup") as accepted:
+            accepted.wait_line("draining, safe to stop")
+        assert served(s, "backup") == [appliance]
+
 
 def test_self_names_what_it_misses(server):
     s = server()
