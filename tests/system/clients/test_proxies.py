@@ -69,11 +69,13 @@ def register(lan, count):
 
 
 def assert_all_are_used(request, count):
-    """Repeats the request until every instance has responded. No request may fail."""
+    """Repeats the request until every instance has responded. No request may fail.
+
+    While its connections are replaced, gRPC picks as if at random, and can need 2,000 requests for 200 instances."""
     unused = set(addresses(count))
 
     def all_are_used():
-        for _ in range(1 + count // 50):
+        for _ in range(count):
             address = request()
             assert address in addresses(count)
             unused.discard(address)
