@@ -657,6 +657,7 @@ def test_operator_drains_a_host(guarded):
 
 def test_canceled_token_prompt_stays_closed(guarded):
     b = guarded.page
+    b.open(f"http://{guarded.http}/v1/status/leader")  # The open page would try the token, and discard it.
     b.run("sessionStorage.token = 'revoked'")
     b.open("about:blank")
     b.open(f"http://{guarded.http}/")
