@@ -156,6 +156,7 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
                                         .options = &w->options,
                                         .time = &w->time,
                                         .version = "1.0.0",
+                                        .local_client_address = "127.0.0.1",
                                         .collect = collect_registry,
                                         .daemon = w->registry,
                                         .tokens = w->tokens};
