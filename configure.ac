@@ -1,5 +1,5 @@
 AC_PREREQ([2.69])
-AC_INIT([rollcall], [4.0.0])
+AC_INIT([rollcall], [5.0.0])
 AC_CONFIG_SRCDIR([src/base/err.h])
 AC_CONFIG_AUX_DIR([build-aux])
 AC_CONFIG_MACRO_DIRS([m4])

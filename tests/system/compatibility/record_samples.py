@@ -52,8 +52,8 @@ def host(tmp_path):
     host.close()
 
 
-def fill(servers, samples, is_previous=False):
-    """Stores every kind of record through the first server. `is_previous` omits those that 3.0.1 rejects."""
+def fill(servers, samples):
+    """Stores every kind of record through the first server."""
     s = servers[0]
 
     def rollcall(*args, **kw):
@@ -96,12 +96,11 @@ def fill(servers, samples, is_previous=False):
             client.execute_command("REGISTER", "idle", f"10.0.8.{number}", 80, "ID", name, "HOLDER", "agent-3",
                                    "CHECK", "agent:port initial=passing")
         client.execute_command("REPORT", "idle", "closed", "CRITICAL", "nothing listens", "CHECK", "agent:port")
-        details = [] if is_previous else ["SKIPPED", "web hidden it has no port\n", "ADDRESSES", "10.0.8.1,2001:db8::8"]
-        client.execute_command("HOSTINFO", "agent-3", "app3", "10.0.8.1", "2.1.0", "fresh", "INVALIDFILE", *details)
-        if not is_previous:
-            client.execute_command("REGISTER", "awaited", "10.0.9.1", 80, "ID", "back", "TTL", 0)
-            for words in ["DRAIN"], ["SERVICES", "KEEP"], ["OFF"]:
-                client.execute_command("HOST", "10.0.9.1", *words)
+        client.execute_command("HOSTINFO", "agent-3", "app3", "10.0.8.1", "2.1.0", "fresh", "INVALIDFILE",
+                               "SKIPPED", "web hidden it has no port\n", "ADDRESSES", "10.0.8.1,2001:db8::8")
+        client.execute_command("REGISTER", "awaited", "10.0.9.1", 80, "ID", "back", "TTL", 0)
+        for words in ["DRAIN"], ["SERVICES", "KEEP"], ["OFF"]:
+            client.execute_command("HOST", "10.0.9.1", *words)
     with s.redis(password=(samples / "shop.token").read_text().strip()) as client:
         client.execute_command("HOST", "@127.0.0.1", "DRAIN", "reboot", "MACHINE", 4711)
     rollcall("silence", "--note=planned", "api", "365d")

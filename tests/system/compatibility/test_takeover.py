@@ -50,7 +50,7 @@ def assert_nothing_was_rejected(servers):
 
 
 def test_every_kind_of_record_survives(servers, tmp_path):
-    fill(servers, tmp_path, is_previous=True)
+    fill(servers, tmp_path)
 
     def contents(s):
         def read(*words):
