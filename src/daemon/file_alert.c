@@ -34,13 +34,11 @@ void file_alert_loaded(struct server *s, struct inputs *in, const struct err *e)
 {
     struct file_alert *a = &s->file_alert;
     a->reason.code = 0;
-    a->has_failed_reload = in == NULL || in->config->local_flaw.code != 0;
+    a->has_failed_reload = in == NULL;
     if (in == NULL && e->line != 0)
         err_set(&a->reason, ERR_BADARG, "%s:%u " START_WILL_FAIL, e->file, e->line);
     else if (in == NULL)
         err_set(&a->reason, ERR_BADARG, "%s " START_WILL_FAIL, e->file[0] != '\0' ? e->file : "a file");
-    else if (a->has_failed_reload)
-        err_set(&a->reason, ERR_BADARG, "reloads fail: %s", in->config->local_flaw.text);
     inputs_free(in);
     judge_service_files(s);
 
@@ -91,7 +89,8 @@ void file_alert_self_check(struct server *s)
 
     char text[2 * ERR_TEXT_MAX];
     struct condition c = {.subject = "configuration", .severity = SEVERITY_WARNING, .updates_reason = true};
-    const struct err *flaw = inputs_flaw(s->inputs)->code != 0 ? inputs_flaw(s->inputs) : &s->tokens.flaw;
+    const struct err *shared_flaw = &s->inputs->config->shared_flaw;
+    const struct err *flaw = shared_flaw->code != 0 ? shared_flaw : &s->tokens.flaw;
     if (a->reason.code != 0) {
         c.reason = a->reason.text;
     } else if (flaw->code != 0 && (status.unserved_file == NULL || !a->has_waited)) {

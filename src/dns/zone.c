@@ -32,7 +32,7 @@ struct zone_parser {
     uint32_t ttl_s; /* Default for records without a TTL. */
     struct zone_records records;
     size_t n_skipped; /* See struct zone. */
-    struct err first_skipped, flaw;
+    struct err first_skipped;
     struct buf files; /* See note_file. */
 };
 
@@ -54,18 +54,10 @@ static int add_location(const struct zone_parser *parser, int rc, const struct e
     return err_in_file(parser->e, ERR_FORMAT, reason->file, reason->os_errno, "%s", located.text);
 }
 
-static void note_flaw(struct zone_parser *parser, const struct err *flaw)
-{
-    if (flaw->code != 0 && parser->flaw.code == 0)
-        (void)zone_error(&parser->flaw, parser->file_name, parser->line, "%s; if it is meant, write it as \\DDD",
-                         flaw->text);
-}
-
 static int read_name(struct zone_parser *parser, const struct zone_word *w, struct dns_name *out)
 {
-    struct err reason, flaw = {.code = 0};
-    int rc = zone_name_parse(w, &parser->origin, out, &flaw, &reason);
-    note_flaw(parser, &flaw);
+    struct err reason;
+    int rc = zone_name_parse(w, &parser->origin, out, &reason);
     return add_location(parser, rc, &reason);
 }
 
@@ -164,9 +156,8 @@ static int read_head(const struct zone_parser *parser, const char **at, uint32_t
 static int add_record(struct zone_parser *parser, struct zone_record *record, const char *text)
 {
     struct buf rdata = {0};
-    struct err reason, flaw = {.code = 0};
-    int rc = zone_rdata_parse(record->type, text, &parser->origin, &rdata, &flaw, &reason);
-    note_flaw(parser, &flaw);
+    struct err reason;
+    int rc = zone_rdata_parse(record->type, text, &parser->origin, &rdata, &reason);
     if (rc == 0) {
         record->len = (uint16_t)rdata.len;
         zone_records_add(&parser->records, record, buf_cstr(&rdata));
@@ -332,17 +323,11 @@ static int read_lines(struct zone_parser *parser, struct zone_text *t)
         if (rc < 0)
             return zone_error(parser->e, parser->file_name, t->error_line, "%s", t->error);
         const char *text = buf_cstr(&t->record);
-        bool had_flaw = parser->flaw.code != 0;
         parser->line = t->record_line;
         if (*text == '$')
             rc = read_directive(parser, text);
         else
             rc = read_record(parser, text);
-        if (parser->flaw.code != 0 && !had_flaw && parser->flaw.line == t->record_line) {
-            saved_blame_encoding(parser->flaw.code, text, t->record.len, &parser->flaw);
-            if (rc == ERR_FORMAT && parser->e != NULL) /* A no-break space, for example, has joined two fields. */
-                *parser->e = parser->flaw;
-        }
         if (rc != 0)
             return saved_blame_encoding(rc, text, t->record.len, parser->e);
     }
@@ -376,7 +361,6 @@ int zone_parse(const struct zone_source *source, const struct dns_name *apex, ui
     if (rc == 0) {
         (*out)->n_skipped = parser.n_skipped;
         (*out)->first_skipped = parser.first_skipped;
-        (*out)->flaw = parser.flaw;
         (*out)->default_ttl = default_ttl;
         (*out)->files = parser.files;
     } else {

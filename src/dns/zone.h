@@ -30,7 +30,6 @@ struct zone {
     struct zone_rrset *rrsets; /* One per owner and type, sorted by the owner's length, the owner and the type. */
     size_t n_skipped;          /* Records whose owner is outside the zone. */
     struct err first_skipped;  /* Describes the first of them as "FILE:LINE: message". */
-    struct err flaw;           /* Likewise for the first name with a stray character, which loads as it is. */
     uint32_t default_ttl;
     struct buf files; /* Every read of the parser with its result, for zone_is_current. */
 };

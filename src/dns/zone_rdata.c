@@ -38,21 +38,23 @@ static bool is_absolute(const char *text, size_t len)
     return n_backslashes % 2 == 0;
 }
 
-/* Other name servers load any bytes, so only what is hardly meant is a flaw: invisible and look-alike characters, and
+/* Other name servers load any bytes, so only what is hardly meant is refused: invisible and look-alike characters, and
  * the punctuation of a list. The first label of a DNS-SD instance is free text (RFC 6763 section 4.1.1). */
-static void vet_name(const char *text, struct err *flaw)
+static int vet_name(const char *text, struct err *e)
 {
     char shown[DNS_NAME_TEXT_MAX];
+    struct err reason;
     const char *dot = strchr(text, '.');
     if (dot != NULL && dot[1] == '_' && text[0] != '_')
         text = dot;
     visible_copy(shown, sizeof(shown), text);
-    if (strcmp(shown, text) != 0 || strpbrk(text, ",'") != NULL)
-        (void)!typed_name_check(text, strlen(text), "\\*/=:+@$", "name", flaw);
+    bool has_stray = strcmp(shown, text) != 0 || strpbrk(text, ",'") != NULL;
+    if (!has_stray || typed_name_check(text, strlen(text), "\\*/=:+@$", "name", &reason) == 0)
+        return 0;
+    return err_set(e, ERR_FORMAT, "%s; if it is meant, write it as \\DDD", reason.text);
 }
 
-int zone_name_parse(const struct zone_word *w, const struct dns_name *origin, struct dns_name *out, struct err *flaw,
-                    struct err *e)
+int zone_name_parse(const struct zone_word *w, const struct dns_name *origin, struct dns_name *out, struct err *e)
 {
     char text[DNS_NAME_TEXT_MAX];
     struct dns_name name;
@@ -73,9 +75,8 @@ int zone_name_parse(const struct zone_word *w, const struct dns_name *origin, st
         text[len++] = bare.at[i];
     }
     text[len] = '\0';
-    if (dns_name_parse(text, &name, e) != 0)
+    if (dns_name_parse(text, &name, e) != 0 || vet_name(text, e) != 0)
         return ERR_FORMAT;
-    vet_name(text, flaw);
 
     if (!is_absolute(text, len)) {
         size_t head = (size_t)name.len - 1;
@@ -117,7 +118,7 @@ struct rdata_parser {
     const struct dns_name *origin;
     struct buf text; /* The current field, as it is passed to ldns. */
     struct buf *out;
-    struct err reason, *flaw;
+    struct err reason;
 };
 
 #define FIELD_ERROR(p, ...) err_set(&(p)->reason, ERR_FORMAT, __VA_ARGS__)
@@ -247,7 +248,7 @@ static int read_period(struct rdata_parser *p)
 static int read_name(struct rdata_parser *p)
 {
     struct dns_name name = {.len = 0};
-    int rc = zone_name_parse(&p->word, p->origin, &name, p->flaw, &p->reason);
+    int rc = zone_name_parse(&p->word, p->origin, &name, &p->reason);
     buf_append(p->out, name.wire, name.len);
     return rc;
 }
@@ -632,10 +633,9 @@ static int rdata_error(uint16_t type, const char *reason, struct err *e)
     return rc;
 }
 
-int zone_rdata_parse(uint16_t type, const char *text, const struct dns_name *origin, struct buf *out, struct err *flaw,
-                     struct err *e)
+int zone_rdata_parse(uint16_t type, const char *text, const struct dns_name *origin, struct buf *out, struct err *e)
 {
-    struct rdata_parser p = {.at = text, .origin = origin, .out = out, .flaw = flaw};
+    struct rdata_parser p = {.at = text, .origin = origin, .out = out};
     int rc = read_fields(&p, type);
     buf_fini(&p.text);
     const uint8_t *wire = (const uint8_t *)buf_cstr(out);

@@ -8,14 +8,14 @@
 #include "dns/zone_text.h"
 
 /* Parses a name: `@`, absolute with a final dot, or relative to `origin`. `out` may be `origin`. A stray character is
- * no error, but sets `flaw`. */
-int zone_name_parse(const struct zone_word *w, const struct dns_name *origin, struct dns_name *out, struct err *flaw,
+ * an error. */
+int zone_name_parse(const struct zone_word *w, const struct dns_name *origin, struct dns_name *out,
                     struct err *e) MUST_CHECK;
 /* Parses a type mnemonic or TYPEnnn (RFC 3597 section 5). */
 int zone_type_parse(const struct zone_word *w, uint16_t *type, struct err *e) MUST_CHECK;
 /* Parses the rest of a logical line into the empty buffer `out`. The result is well formed and at most 65535 bytes.
  * Returns ERR_NOMEM, without a message, if ldns or regcomp lacks memory. */
-int zone_rdata_parse(uint16_t type, const char *text, const struct dns_name *origin, struct buf *out, struct err *flaw,
+int zone_rdata_parse(uint16_t type, const char *text, const struct dns_name *origin, struct buf *out,
                      struct err *e) MUST_CHECK;
 
 #endif

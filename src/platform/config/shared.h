@@ -32,6 +32,8 @@ char *shared_content_decode(const char *value);
 int shared_read(const struct config_schema *schema, const struct config_layer *layer, struct ini_file **out,
                 struct err *e) MUST_CHECK;
 void shared_free(struct ini_file *shared); /* accepts NULL */
+/* Gives the values their quotes and spaces back, so that shared_write reproduces what was read. */
+void shared_use_typed_values(struct ini_file *shared);
 
 /* Replaces each redacted value with the secret that `published`, which may be NULL, has for that option. Returns 0,
  * or ERR_BADARG if it has none. */
@@ -42,8 +44,9 @@ void shared_read_authors(struct ini_file *shared, const char *text);
  * NULL. */
 void shared_set_authors(struct ini_file *shared, const struct ini_file *published, const char *token);
 bool shared_is_empty(const struct ini_file *shared); /* Returns true if the settings have no effect. */
-/* Puts shared settings over the local ones in `file`. Returns 0, or ERR_BADARG for too many sections. */
-int shared_merge(struct ini_file *file, const struct ini_file *shared, struct err *e) MUST_CHECK;
+/* Puts shared settings over the local ones in `file`; with `is_literal`, as they were typed. Returns 0, or ERR_BADARG
+ * for too many sections. */
+int shared_merge(struct ini_file *file, const struct ini_file *shared, bool is_literal, struct err *e) MUST_CHECK;
 /* Returns true if the shared settings decide an option of an unnamed section. */
 bool shared_decides(const struct config *c, const struct config_section *section, const char *key);
 /* Returns what the node's own configuration says of such an option, as it is written, or NULL. */

@@ -6,6 +6,7 @@ import json
 import re
 import shutil
 import sqlite3
+import subprocess
 import time
 from pathlib import Path
 
@@ -20,7 +21,7 @@ from fake_engine_host import WEB, FakeEngineHost
 from listing import ids, listed
 from ports import free_ports
 from rollcall_server import Server, ServerError
-from waiting import wait_until
+from waiting import TIMEOUT_S, wait_until
 
 RELEASES = sorted(Path(__file__).parent.glob("[0-9]*"))
 NO_UPSTREAM = {"forward.upstreams": "127.0.0.1:9"}
@@ -293,6 +294,60 @@ def test_remembered_port(server, start_agent, lone_host, samples, tmp_path, stat
         else:
             s = server(dev=False, config="", options={"server.state_dir": directory, "registry.services_dir": files})
         wait_until(lambda: [row["state"] for row in listed(s, "cache")] == ["critical"])
+
+
+# 3.0.1 stored the shared value `domain = "corp.internal"` with its quotes, beside this local section. Without them, the
+# server would have to serve a domain that it forwards.
+FORWARDS_THE_DOMAIN = "[forward corp.internal]\nupstreams = 127.0.0.9\n"
+QUOTED = pytest.mark.parametrize("samples", [Path(__file__).parent / "quoted-3.0.1"], indirect=True, ids=["3.0.1"])
+
+
+def reload(s):
+    return subprocess.run([s.program, "--reload", str(s.pid)], capture_output=True, text=True, timeout=TIMEOUT_S)
+
+
+def serves_web(s, domain):
+    return [(rrset.ttl, rrset[0].address) for rrset in s.query(f"web.{domain}", "A").answer] == [(7, "10.0.0.1")]
+
+
+def assert_keeps_the_quotes(s, samples):
+    wait_until(lambda: "event=value_ignored" in s.log())
+    wait_until(lambda: serves_web(s, '\\"corp.internal\\"'))
+    wait_until(lambda: "cannot forward corp.internal" in s.cli("alerts", check=False).stdout)
+    assert reload(s).returncode == 0 and serves_web(s, '\\"corp.internal\\"')
+    assert json.loads(s.cli("backup", "-").stdout)["settings"] == json.loads(
+        (samples / "backup.json").read_text())["settings"]
+
+
+@QUOTED
+@pytest.mark.parametrize("has_copy", [True, False])
+def test_quoted_shared_value_in_sqlite(server, samples, has_copy):
+    if not has_copy:
+        (samples / "state/shared-settings").unlink()
+    s = server(dev=False, config=FORWARDS_THE_DOMAIN, options={"server.state_dir": samples / "state", **NO_UPSTREAM})
+    assert_keeps_the_quotes(s, samples)
+
+    s.write("rollcalld.conf", "")
+    assert reload(s).returncode == 0 and serves_web(s, "corp.internal")
+    wait_until(lambda: "configuration" not in s.cli("alerts", check=False).stdout)
+
+    s.write("rollcalld.conf", FORWARDS_THE_DOMAIN)  # This mistake must not take the domain away again.
+    assert "cannot forward corp.internal" in reload(s).stderr and serves_web(s, "corp.internal")
+
+
+@QUOTED
+def test_quoted_shared_value_in_a_backup(server, samples):
+    s = server(config=FORWARDS_THE_DOMAIN, options=NO_UPSTREAM)
+    s.cli("restore", samples / "backup.json")
+    assert_keeps_the_quotes(s, samples)
+
+
+@QUOTED
+def test_quoted_shared_value_in_etcd(cluster, samples):
+    c = cluster(nodes=0)
+    for key, value in json.loads((samples / "etcd.json").read_text()).items():
+        c.etcd.ctl("put", key, value)
+    assert_keeps_the_quotes(c.add("a", config=FORWARDS_THE_DOMAIN, options=NO_UPSTREAM), samples)
 
 
 @pytest.mark.parametrize("change", ["UPDATE instance SET attributes = 'rack r1'",

@@ -5,6 +5,7 @@ import json
 import os
 import re
 import socket
+import subprocess
 
 import pytest
 
@@ -14,7 +15,8 @@ from http_client import http_request
 from listing import listed
 from ports import free_port
 from record_samples import fill
-from waiting import wait_until
+from rollcall_server import ServerError
+from waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.seconds(180)
 
@@ -69,6 +71,55 @@ def test_every_kind_of_record_survives(servers, tmp_path):
     for s in servers:
         wait_until(lambda: contents(s) == expected)
     assert_nothing_was_rejected(servers)
+
+
+WITH_TOKENS = "[access]\ntokens = {directory}/file\nanonymous = admin\n"
+WITH_ZONE = "[dns]\nzone_file = {directory}/file\n"
+OWN_DOMAIN = "[dns]\ndomain = service.local, corp.internal\n"
+
+
+def run_test(s):
+    return subprocess.run([*s.command, "-t"], capture_output=True, text=True, timeout=TIMEOUT_S)
+
+
+@pytest.fixture
+def private_files():
+    previous = os.umask(0o077)
+    yield
+    os.umask(previous)
+
+
+@pytest.mark.usefixtures("private_files")
+@pytest.mark.parametrize("config, file, place", [
+    ("[http]\nallowed_hosts = a.test\uff0cb.test\n", "", "rollcalld.conf:2"),
+    (WITH_TOKENS, '# the shop\nshop made-up-secret write="web"\n', "file:2"),
+    (WITH_ZONE, "printer A 192.0.2.9\nwww CNAME web\u200b\n", "file:2"),
+    ("[dns]\nttl = 5s\n[service web.corp.internal]\n", "", "rollcalld.conf:3")],
+    ids=["configuration", "tokens", "zone", "only_with_the_shared_domain"])
+def test_refused_local_value_leaves_the_old_process_running(server, previous_release, config, file, place):
+    s = server(programs=previous_release, dev=False, config=config, files={"file": file}, **fixed_ports())
+    s.call("REGISTER", "web", ADDRESS, 0)
+    s.cli("config", "apply", "-", stdin=OWN_DOMAIN)
+    wait_until(lambda: s.query_records("web.corp.internal") == [ADDRESS])
+    before = run_test(s)
+    assert before.returncode == 1 and place in before.stderr
+
+    with pytest.raises(ServerError, match=f"(?s)status 1.*rollcalld: [^\\n]*{place}"):
+        upgrade([s])
+    assert s.is_running() and s.query_records("web.corp.internal") == [ADDRESS]
+
+    s.write("rollcalld.conf", "")
+    upgrade([s])
+    assert s.query_records("web.corp.internal") == [ADDRESS]
+
+
+def test_local_value_that_the_shared_settings_override_stops_no_upgrade(server, previous_release):
+    s = server(programs=previous_release, dev=False, config="[dns]\ndomain = a.test\uff0cb.test\n", **fixed_ports())
+    s.call("REGISTER", "web", ADDRESS, 0)
+    s.cli("config", "apply", "-", stdin=OWN_DOMAIN)
+    wait_until(lambda: run_test(s).returncode == 0)
+    upgrade([s])
+    assert s.query_records("web.corp.internal") == [ADDRESS]
 
 
 @pytest.mark.parametrize("registers_again", [False, True])

@@ -118,7 +118,7 @@ static bool read_meaning(const char *text, const struct config_section *section,
     struct config *c = NULL;
     if (config_parse(text, strlen(text), "t.conf", &(struct config_source){.schema = &daemon_schema}, &c, NULL) != 0)
         return false;
-    bool is_valid = c->local_flaw.code == 0;
+    bool is_valid = config_vet(c, NULL) == 0;
     const struct ini_section *s = ini_find_named(c->ini, section, section->sample_name != NULL ? "x" : NULL);
     for (const char *at = ini_value(s, key); *at != '\0'; at++)
         if (*at != ' ')
