@@ -94,6 +94,8 @@ libcli_a_SOURCES = \
 	src/cli/export/output.h \
 	src/cli/export/static_records.c \
 	src/cli/export/static_records.h \
+	src/cli/import/memory.c \
+	src/cli/import/memory.h \
 	src/cli/import/registrar.c \
 	src/cli/import/registrar.h \
 	src/cli/input/endpoint.c \

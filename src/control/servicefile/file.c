@@ -762,10 +762,6 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
     *out = (struct service_file){.n = 0};
     list_init(&r.top);
 
-    size_t size_max = o->size_max > 0 ? o->size_max : SERVICE_FILE_MAX;
-    if (len > size_max)
-        return err_set(e, ERR_LIMIT, "%s: the file exceeds %zu bytes", o->label, size_max);
-
     const char *extension = strrchr(o->label, '.');
     if (cstr_equal(extension, ".hcl") && !o->is_restore)
         return report_hcl(o, warnings, e);

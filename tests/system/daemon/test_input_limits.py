@@ -27,13 +27,6 @@ def cap(mb=400, kind="data"):
     return ["prlimit", f"--{kind}={mb * 10**6}"]
 
 
-def in_cgroup(mb):
-    """The server sees this limit, but the kernel does not enforce it."""
-    pretend = (f"mount -t tmpfs none /sys/fs/cgroup && mkdir /sys/fs/cgroup/memory && echo {mb * 10**6} | "
-               'tee /sys/fs/cgroup/memory.max >/sys/fs/cgroup/memory/memory.limit_in_bytes && exec "$@"')
-    return ["unshare", "--mount", "sh", "-c", pretend, "sh", *cap()]
-
-
 @pytest.fixture
 def capped(server):
     def start(through=cap(), options=None, **more):
@@ -97,76 +90,57 @@ def test_only_the_files_past_the_limit_are_refused(capped, files):
 
 # ── the size of a service file ──
 
+FILE_MAX = 4 * 2**20
+TOO_LARGE = "a.json: the file is larger than 4 MiB; split it"
+
+
 def endpoints(n, prefix="s"):
     return {"services": {f"{prefix}{k}": [f"192.0.2.1:{port}" for port in range(1000, 1100)] for k in range(n // 100)}}
 
 
-def unique_tags(n):
-    return {"services": [{"name": f"s{i}", "address": "192.0.2.1", "tags": [f"t{k}" for k in range(100)]}
-                         for i in range(n // 100)]}
+def definitions(n):
+    return {"services": [{"name": f"service-{i // 100}", "id": f"instance-{i}", "address": "192.0.2.1", "port": 8080,
+                          "tags": ["blue"]} for i in range(n)]}
 
 
-def put(path, document):
-    path.with_suffix(".new").write_text(json.dumps(document, separators=(",", ":")))
+def put(path, document, size=0):
+    """Pads the file to `size` bytes."""
+    text = json.dumps(document, separators=(",", ":"))
+    assert size == 0 or len(text) <= size
+    path.with_suffix(".new").write_text(text.ljust(size))
     path.with_suffix(".new").rename(path)
 
 
-TOO_LARGE = {"instances": lambda: endpoints(770000),
-             "names": lambda: unique_tags(500000),
-             "objects": lambda: {"service": {"name": "s0", "connect": {"x": [{}] * 4400000}}}}
-
-
-@pytest.mark.parametrize("shape, kind", [*((shape, "data") for shape in TOO_LARGE), ("instances", "as")])
-def test_file_that_exceeds_the_memory_is_refused_at_startup(capped, files, shape, kind):
-    put(files / "a.json", TOO_LARGE[shape]())
-    put(files / "web.json", endpoints(100, "web"))
-    s = capped(cap(kind=kind), {"registry.services_dir": files})
-    assert "memory limit of 400 MB" in s.log()
-    assert counts(s) == (100, 1) and is_served(s, "web0")
-
-
-def test_file_that_outgrows_the_memory_keeps_its_contents(capped, files):
-    put(files / "a.json", endpoints(100, "web"))
+@pytest.mark.parametrize("document, n", [
+    pytest.param(definitions, 43000, id="definitions"),
+    pytest.param(endpoints, 244000, id="endpoints", marks=pytest.mark.costly)])
+def test_file_at_the_limit_is_served(capped, files, document, n):
+    put(files / "a.json", document(n), FILE_MAX)
     s = capped(options={"registry.services_dir": files})
-    put(files / "a.json", endpoints(770000))
-    s.wait_log("memory limit of 400 MB")
-    assert is_served(s, "web0")
-
-
-@pytest.mark.costly
-def test_files_share_the_memory(capped, files):
-    for name in "ab":
-        put(files / f"{name}.json", endpoints(80000, name))
-    s = capped(cap(140), {"registry.services_dir": files})
-    assert counts(s) == (80000, 1) and "b.json: the file needs" in s.log()
-
-
-@needs_root
-def test_renamed_file_counts_once(capped, files):
-    put(files / "a.json", endpoints(20000))
-    s = capped(in_cgroup(40), {"registry.services_dir": files})
-    (files / "a.json").rename(files / "c.json")
-    wait_until(lambda: "c.json" in s.call("LIST", "s0")[0] and counts(s) == (20000, 0))
-
-
-@needs_root
-def test_limit_of_a_cgroup_counts(capped, files):
-    put(files / "a.json", endpoints(770000))
-    s = capped(in_cgroup(300), {"registry.services_dir": files})
-    with open("/proc/meminfo", encoding="ascii") as meminfo:
-        swap = 1024 * int(next(line.split()[1] for line in meminfo if line.startswith("SwapTotal")))
-    assert f"memory limit of {300 if swap == 0 else 400} MB" in s.log()
-
-
-@pytest.mark.costly
-@pytest.mark.parametrize("mb, n, document", [
-    (400, 200000, lambda: {"services": [{"name": f"s{i // 100}", "id": f"i{i}", "address": "192.0.2.1", "port": 80}
-                                        for i in range(200000)]}),
-    (150, 120000, lambda: endpoints(120000))], ids=["13_mb", "nearly_full"])
-def test_large_file_that_fits_is_served(capped, files, mb, n, document):
-    put(files / "a.json", document())
-    s = capped(cap(mb), {"registry.services_dir": files})
     assert counts(s) == (n, 0)
+
+
+@pytest.mark.parametrize("size", [FILE_MAX + 1, 2**40], ids=["one_byte", "terabyte"])
+def test_file_above_the_limit_is_refused_at_startup(capped, files, size):
+    put(files / "a.json", endpoints(100), FILE_MAX + 1)
+    os.truncate(files / "a.json", size)
+    put(files / "web.json", endpoints(100, "web"))
+    s = capped(options={"registry.services_dir": files})
+    assert TOO_LARGE in s.log()
+    assert counts(s) == (100, 1) and is_served(s, "web0")
+    done = subprocess.run([*s.command, "-t"], capture_output=True, text=True, timeout=TIMEOUT_S)
+    assert done.returncode == 1 and TOO_LARGE in done.stderr
+
+
+@pytest.mark.parametrize("reader", ["server", "agent"])
+def test_file_that_outgrows_the_limit_keeps_its_contents(capped, start_agent, files, reader):
+    put(files / "a.json", {"service": {"name": "web", "address": "192.0.2.1"}}, FILE_MAX)
+    s = capped(options={"registry.services_dir": files} if reader == "server" else {})
+    program = s if reader == "server" else start_agent(s, through=cap())
+    wait_until(lambda: is_served(s, "web"))
+    put(files / "a.json", {"service": {"name": "db", "address": "192.0.2.1"}}, FILE_MAX + 1)
+    program.wait_log(TOO_LARGE)
+    assert is_served(s, "web") and not is_served(s, "db")
 
 
 # ── HTTP ──

@@ -72,7 +72,7 @@ static int read_all(int fd, struct stat *st, struct buf *out, struct err *e)
         return err_set(e, ERR_IO, "not a regular file");
     int rc = file_read_fd(fd, out);
     if (rc == ERR_LIMIT)
-        return err_set(e, rc, "more than %d bytes", SERVICE_FILE_MAX);
+        return err_set(e, rc, "the file is larger than %d MiB; split it into several", SERVICE_FILE_MAX_MIB);
     return rc == 0 ? 0 : err_set(e, rc, "%s", strerror(errno));
 }
 
@@ -90,7 +90,7 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
     int fd = openat(dir, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
     if (fd < 0 && errno == ENOENT)
         return ERR_NOTFOUND;
-    buf_init(&text, SERVICE_FILE_MAX);
+    buf_init(&text, SERVICE_FILE_MAX_MIB << 20);
     int rc;
     if (fd < 0) {
         rc = err_set(&e, ERR_IO, "%s", strerror(errno));
@@ -100,7 +100,7 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
     }
 
     if (rc != 0) {
-        err_set(&f.error, rc, "%.180s: %.50s", name, e.text);
+        err_set(&f.error, rc, "%.170s: %.60s", name, e.text);
     } else {
         f.text = text.len > 0 ? (const char *)text.data : "";
         f.len = text.len;

@@ -13,7 +13,8 @@
 #include "base/buf.h"
 #include "base/err.h"
 
-#define SERVICES_FILES_MAX 65536
+#define SERVICES_FILES_MAX   65536
+#define SERVICE_FILE_MAX_MIB 4 /* about 40,000 instances */
 
 struct services_file {
     const char *name;
@@ -30,8 +31,9 @@ void services_file_conceal(const struct services_file *f, struct err *e);
 void services_log_warnings(struct buf *warnings);
 typedef int services_file_fn(void *arg, const struct services_file *f);
 /* Calls `each` for every service file in name order, skipping files deleted meanwhile. Those after the first
- * SERVICES_FILES_MAX count as unreadable. An error from `each` stops the scan and is returned. Otherwise returns 0,
- * ERR_NOTFOUND if the directory does not exist, or ERR_IO if it cannot be listed. */
+ * SERVICES_FILES_MAX, and those above SERVICE_FILE_MAX_MIB, count as unreadable. An error from `each` stops the scan
+ * and is returned. Otherwise returns 0, ERR_NOTFOUND if the directory does not exist, or ERR_IO if it cannot be
+ * listed. */
 int services_dir_read(const char *path, services_file_fn *each, void *arg, struct err *e) MUST_CHECK;
 /* Returns whether the directory's service files are small enough to apply in a few milliseconds. A directory that
  * cannot be opened counts as small. */

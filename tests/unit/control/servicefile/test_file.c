@@ -476,10 +476,6 @@ static void large_file_is_read_up_to_size_limit(void **state)
     assert_int_equal(f.n, 20000);
     assert_int_equal(f.items[19999].line, 20001);
     service_file_fini(&f);
-    while (text.len <= SERVICE_FILE_MAX)
-        buf_puts(&text, "                                                                                ");
-    assert_int_equal(parse(buf_cstr(&text), text.len, NULL, false, &f, NULL, &e), ERR_LIMIT);
-    assert_string_equal(e.text, "web.json: the file exceeds 16777216 bytes");
     buf_fini(&text);
 }
 

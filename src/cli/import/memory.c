@@ -1,9 +1,10 @@
 #include "config.h" /* _GNU_SOURCE */
 
-#include "base/io/memory.h"
+#include "cli/import/memory.h"
 
 #include <inttypes.h>
 #include <limits.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -14,7 +15,12 @@
 #include "base/minmax.h"
 #include "base/text/number.h"
 
-struct memory_use memory_use_now(void)
+struct memory_use { /* in bytes, as each kind of limit counts them */
+    uint64_t mapped, resident, data;
+};
+
+/* Returns zeros without /proc. */
+static struct memory_use memory_use_now(void)
 {
     char text[128];
     uint64_t mapped = 0, resident = 0, data = 0, page = (uint64_t)sysconf(_SC_PAGESIZE);
@@ -45,28 +51,35 @@ static uint64_t cgroup_limit(const char *mark, const char *mount, const char *fi
     return lowest;
 }
 
-static void lower(struct memory_limit *limit, uint64_t bytes, uint64_t used)
+static uint64_t left_of(uint64_t limit, uint64_t used)
 {
-    uint64_t free_bytes = bytes - MIN(bytes, used);
-    if (free_bytes < limit->free_bytes)
-        *limit = (struct memory_limit){bytes, free_bytes};
+    return limit - MIN(limit, used);
 }
 
-struct memory_limit memory_limit_now(const struct memory_use *use)
+static uint64_t resource_limit(int resource)
 {
-    struct memory_limit limit = {UINT64_MAX, UINT64_MAX};
     struct rlimit r;
+    bool is_limited = getrlimit(resource, &r) == 0 && r.rlim_cur != RLIM_INFINITY;
+    return is_limited ? r.rlim_cur : UINT64_MAX;
+}
+
+static uint64_t resident_limit(void)
+{
     struct sysinfo host;
-    if (getrlimit(RLIMIT_AS, &r) == 0 && r.rlim_cur != RLIM_INFINITY)
-        lower(&limit, r.rlim_cur, use->mapped);
-    if (getrlimit(RLIMIT_DATA, &r) == 0 && r.rlim_cur != RLIM_INFINITY)
-        lower(&limit, r.rlim_cur, use->data);
     if (sysinfo(&host) != 0)
-        return limit;
+        return UINT64_MAX;
 
     uint64_t v2 = cgroup_limit("0::", "/sys/fs/cgroup", "memory.max");
     uint64_t v1 = cgroup_limit(":memory:", "/sys/fs/cgroup/memory", "memory.limit_in_bytes");
     uint64_t ram = MIN((uint64_t)host.totalram * host.mem_unit, MIN(v1, v2));
-    lower(&limit, ram + (uint64_t)host.totalswap * host.mem_unit, use->resident);
-    return limit;
+    return ram + (uint64_t)host.totalswap * host.mem_unit;
+}
+
+uint64_t memory_free_bytes(void)
+{
+    const struct memory_use use = memory_use_now();
+    uint64_t mapped = left_of(resource_limit(RLIMIT_AS), use.mapped);
+    uint64_t data = left_of(resource_limit(RLIMIT_DATA), use.data);
+    uint64_t resident = left_of(resident_limit(), use.resident);
+    return MIN(resident, MIN(mapped, data));
 }
