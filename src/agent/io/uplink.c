@@ -233,7 +233,6 @@ static void list_addresses(char out[REPORTED_ADDRESSES_MAX + 1])
     freeifaddrs(all);
 }
 
-/* Without `skipped`, it sends only what a server of release 3 takes. */
 static int send_report(struct uplink *u, const char *skipped, struct err *e)
 {
     char address[NODE_NAME_MAX + 1], addresses[REPORTED_ADDRESSES_MAX + 1] = "";
@@ -243,24 +242,19 @@ static int send_report(struct uplink *u, const char *skipped, struct err *e)
     size_t argc = 6;
     if (u->has_reported_invalid_file)
         argv[argc++] = "INVALIDFILE";
-    if (skipped != NULL) {
-        list_addresses(addresses);
-        argv[argc++] = "SKIPPED";
-        argv[argc++] = skipped;
-        argv[argc++] = "ADDRESSES";
-        argv[argc++] = addresses;
-    }
+    list_addresses(addresses);
+    argv[argc++] = "SKIPPED";
+    argv[argc++] = skipped;
+    argv[argc++] = "ADDRESSES";
+    argv[argc++] = addresses;
 
     struct reply r;
     int rc = client_call(&u->server->client, argv, argc, &r, e);
     if (rc != 0)
         return rc;
-    if (skipped != NULL && reply_is_error(&r, "BADARG"))
-        rc = send_report(u, NULL, e);
-    else
-        log_report_reply(u, &r);
+    log_report_reply(u, &r);
     reply_fini(&r);
-    return rc;
+    return 0;
 }
 
 /* Sends the host's report if it is due. Call it just after a renewal, so that it delays none. The server replies

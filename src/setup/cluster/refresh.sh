@@ -44,20 +44,9 @@ start_refresh_timer() {
 # Other hosts learn the servers from the etcd endpoints of a server's node, which any token may read.
 list_etcd_hosts() { as_host --json status server | json_strings etcd_hosts | tr , '\n'; }
 
-# Release 3 reports only the endpoints that it has polled since it started.
-list_polled_etcd_hosts() {
-    local each
-    for each in $(as_host --json status cluster | json_strings endpoint); do
-        address_of "$each"
-    done
-}
-
 load_servers_from_node() {
-    local found=() hosts each
-    if hosts=$(list_etcd_hosts) && [ -z "$hosts" ]; then
-        hosts=$(list_polled_etcd_hosts)
-    fi
-    for each in $hosts; do
+    local found=() each
+    for each in $(list_etcd_hosts); do
         [[ $each =~ ^$address_pattern$ ]] || fail "a server reports an etcd endpoint that is not an address"
         found+=("$each")
     done
@@ -113,7 +102,7 @@ refresh_sum() {
         "$resolver_dir"/*; do
         [ ! -f "$file" ] || files+=("$file")
     done
-    grep -oE '"(etcd_hosts|endpoint|dns_listen|(forwarded_)?domain_[0-9]+)":"[^"]*"' <<<"$status" | cksum - "${files[@]}"
+    grep -oE '"(etcd_hosts|dns_listen|(forwarded_)?domain_[0-9]+)":"[^"]*"' <<<"$status" | cksum - "${files[@]}"
 }
 
 # The time and the refresh_sum of the last refresh that found nothing to do. It expires, because the sum cannot tell

@@ -18,8 +18,8 @@ check_other_members() { # ADDRESS of the one that goes
     done
 }
 
-# A host of release 3, or one without a running agent, learns of a server only within two refreshes. It would be cut
-# off if all the servers that it knows left sooner.
+# A host without a running agent learns of a server only within two refreshes. It would be cut off if all the servers
+# that it knows left sooner.
 wait_for_successors() { # ADDRESS of the one that goes
     local each since oldest=$EPOCHSECONDS left
     for each in "${servers[@]}"; do

@@ -117,16 +117,16 @@ def test_a_consul_that_starts_at_the_next_boot_keeps_its_port(host):
 
 
 def test_only_consul_moves_the_port_at_an_upgrade(host):
-    assert "Consul" not in configure(host) + configure(host, "3.0.1")
+    assert "Consul" not in configure(host) + configure(host, "4.0.0")
     assert http_ports(host) == [8500]
     host.run("systemctl stop rollcalld")
     with socket.create_server(("127.0.0.1", 8500)):
-        assert "Consul" not in configure(host, "3.0.1")
+        assert "Consul" not in configure(host, "4.0.0")
 
     host.run("""systemctl stop rollcalld; install $(command -v nc) /root/consul
         systemd-run --unit consul /root/consul -lk 127.0.0.1 8500""")
     wait_until(lambda: "consul" in host.run("ss -Hltnp"))
     host.run("systemctl start rollcalld; touch /run/rollcall/replace")  # The next reload starts the new program.
-    assert "are at 127.0.0.1:8510" in configure(host, "3.0.1")
+    assert "are at 127.0.0.1:8510" in configure(host, "4.0.0")
     wait_until(lambda: http_ports(host) == [8510])
     assert "Consul" not in configure(host, "4.0.0")

@@ -81,6 +81,11 @@ def settings(site):
         {RESOLV_CONF}* /etc/dhcp/*/* /etc/systemd/{{resolved.conf.d,network/*.d,system-preset}}/* || :""")
 
 
+def enable_outdated(site):
+    """The two releases may generate the same files, which would leave an upgrade nothing to do."""
+    site.host.run(f"{ENABLE}; echo '# outdated' >>{site.host.etc}/resolver/rollcalld.conf")
+
+
 def show_pid(site, unit):
     return site.host.run(f"systemctl show -P MainPID {unit}")
 
@@ -118,7 +123,7 @@ WAYS = {
 def test_no_lookup_fails_and_the_files_become_those_of_enable(site, way, manager):
     if manager == "resolved":
         site.start_resolved()
-    site.host.run(ENABLE)
+    enable_outdated(site)
     old, resolved_pid = settings(site), show_pid(site, "systemd-resolved")
     site.write("/etc/look_up.sh", LOOK_UP)
     site.start_unit("lookups", "sh /etc/look_up.sh")
@@ -165,20 +170,20 @@ def test_a_partly_upgraded_resolver_does_not_cache(site, half_upgrade):
     assert_works_as_local_resolver(site)
 
 
-def test_a_new_set_up_needs_programs_of_one_release(site):
+def test_a_new_set_up_works_with_programs_of_two_releases(site):
     install(site, "client")
-    assert "rollcalld and rollcall are of different releases" in site.host.refusal(ENABLE)
-    assert site.resolves("wiki.corp.example", "10.99.0.1")
-    install(site, "core")
     site.host.run(ENABLE)
+    assert_works_as_local_resolver(site)
+    install(site, "core")
     assert_works_as_local_resolver(site)
 
 
 def test_services_outlast_an_upgrade_during_an_outage_of_the_servers(site):
-    site.host.run(ENABLE)
+    enable_outdated(site)
     install(site, "core")
     assert site.resolves(WEB, WEB_ADDRESS)
     site.server.stop()
+    site.write(f"{site.host.etc}/resolver/conf.d/later.conf", "[forward]\nserve_stale = 1h\n")  # It needs a reload.
     install(site, "client")
     assert site.resolves(WEB, WEB_ADDRESS)
 

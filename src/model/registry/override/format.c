@@ -9,8 +9,7 @@
  * The reason may contain newlines, so it comes last and extends to the end of the value. A stored setting is validated
  * by the same code as a request.
  *
- * The services of a host's drain follow the machine, as in "machine 0 2 db web". 3.0 ignores the rest of that line, but
- * would reject a new field. */
+ * The services of a host's drain follow the machine, as in "machine 0 2 db web". */
 #include "model/registry/override/override.h"
 
 #include <inttypes.h>

@@ -18,7 +18,7 @@
 #define OVERRIDES_RESERVED  1000
 #define OVERRIDE_REASON_MAX 200
 #define OVERRIDE_TOKEN_MAX  63
-#define OVERRIDE_VALUE_SIZE 400 /* Buffer size for an encoded value. 3.0 rejects a longer one. */
+#define OVERRIDE_VALUE_SIZE 400 /* Buffer size for an encoded value. 4.0 rejects a longer one. */
 #define HOST_DRAINS_MAX     7   /* of one instance: its node, two TOKEN@HOST, two addresses and two resolved ones */
 
 struct effects;

@@ -318,45 +318,18 @@ def test_lease_client_says_why_and_registers_once_it_may(default_server, public,
     assert is_intact(s)
 
 
-# ── the upgrade of the package ──
+# ── the package ──
 
-def configure(root, old_version):
-    """Runs the package's script for a system in the directory `root`, and returns what it says."""
-    script = Path(source_path("contrib/debian/rollcall-server.postinst")).read_text().split("#DEBHELPER#")[0]
-    path = f"{os.path.dirname(os.environ['ROLLCALLD'])}:{os.environ['PATH']}"
-    return subprocess.run(["sh", "-c", script, "postinst", "configure", old_version], check=True, text=True, umask=0o77,
-                          env={"DPKG_ROOT": root, "PATH": path}, capture_output=True).stderr
-
-
-@pytest.fixture
-def etc(tmp_path):
-    for directory in "etc/rollcall", "var/lib/rollcall":
-        (tmp_path / directory).mkdir(parents=True)
-    shutil.copy(source_path("contrib/rollcalld.conf"), tmp_path / "etc/rollcall")
-    return tmp_path / "etc/rollcall"
-
-
-def test_upgrade_keeps_programs_running_until_the_operator_decides(installed, etc, tmp_path, start_network):
+def test_rights_in_defaults_d_last_until_the_operator_decides(installed, start_network):
+    """A host that was installed before 4.0 has this file."""
     start_network(1)  # The doctor must not reach this machine's name servers.
-    assert "local = write=*" in configure(tmp_path, "3.0.1")
-    assert configure(tmp_path, "3.0.1") == "" and (etc / "defaults.d/local.conf").stat().st_mode & 0o777 == 0o644
-    s = installed(files={"defaults.d/local.conf": (etc / "defaults.d/local.conf").read_text()})
+    s = installed(files={"defaults.d/local.conf": "[access]\nlocal = write=*\n"})
     assert call(tcp(s), "RENEW db a") > 0 and send(s, "PUT", "/v1/agent/check/pass/service:db:a", None)[0] == 200
-    assert f"local = write=* ({s.directory}/defaults.d/local.conf:3)" in s.cli("doctor", check=False).stdout
+    assert f"local = write=* ({s.directory}/defaults.d/local.conf:2)" in s.cli("doctor", check=False).stdout
     s.write("rollcalld.conf", WEB_ONLY)
     reload(s)
     assert is_refused(call(tcp(s), "RENEW db a"))
     assert "write=*" not in s.cli("doctor", check=False).stdout
-
-
-@pytest.mark.parametrize("old_version, path, text", [
-    ("", "var/other", ""), ("4.0.0", "var/other", ""), ("3.0.1", "var/lib/rollcall/closed", ""),
-    *(("3.0.1", "etc/rollcall/rollcalld.conf", text) for text in (
-        "[access]\nclosed = On", "[access]\ntokens = /t", "[access]\nanonymous = read=*",
-        "[registry]\npassword_file = /p"))])
-def test_no_other_installation_opens_the_server(etc, tmp_path, old_version, path, text):
-    (tmp_path / path).write_text(text)
-    assert configure(tmp_path, old_version) == "" and not (etc / "defaults.d/local.conf").exists()
 
 
 @pytest.mark.third_party
