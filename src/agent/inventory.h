@@ -42,8 +42,8 @@ bool inventory_has_changed(const struct inventory *v);
 struct manifest *inventory_manifest(struct inventory *v);
 
 struct inventory_probe {
-    struct probe_job job;
-    char *const *argv; /* the command of a script check, or NULL; valid until the inventory changes */
+    struct probe_job job; /* Its `service` and `id` are valid only until the inventory changes. */
+    char *const *argv;    /* the command of a script check, or NULL; valid until the inventory changes */
 };
 /* Returns false if no probe is due. Otherwise fills in one, which the caller must end with inventory_done. */
 bool inventory_due(struct inventory *v, uint64_t now_ms, struct inventory_probe *out);

@@ -117,6 +117,7 @@ static void on_facts(void *arg, const struct agent_facts *facts)
         return;
     }
     strcpy(a->checker.token_file, facts->token_file);
+    a->checker.domains = facts->domains;
     directory_set_facts(a->directory, facts);
     inventory_set_address(a->inventory, facts->own.text, facts->own.outer);
     a->listeners.repeat = facts->own.outer[0] != '\0' ? CHECK_ADAPTIVE_INTERVAL_MS / 1000.0 : 0;

@@ -67,6 +67,7 @@ void checker_run(struct checker *c)
     struct inventory_probe p;
     struct err e;
     for (size_t n = 0; n < PROBE_BATCH && inventory_due(c->inventory, clock_mono_ms(), &p); n++) {
+        health_set_domains(inventory_scheduler(c->inventory), &p.job, &c->domains);
         int rc = p.argv != NULL ? start_script(c, &p, &e) : prober_start(c->prober, &p.job, &e);
         if (rc != 0)
             on_done(c, p.job.probe, &(struct probe_result){.status = CHECK_NONE, .summary = e.text});

@@ -23,6 +23,7 @@ struct checker {
     const char *script_refusal;       /* why scripts cannot run, or NULL */
     char script_user[LOGIN_NAME_MAX]; /* empty if scripts cannot run */
     char token_file[PATH_MAX];        /* The owner keeps it current; "" if there is none. */
+    struct served_domains domains;    /* The owner keeps them current too. */
     const char *private_paths[CHECKER_FIXED_PATHS + CONFIG_LIST_MAX + 1];
     uint64_t warned_ms;
 };

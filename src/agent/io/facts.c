@@ -47,10 +47,30 @@ int facts_update(struct agent_facts *f, const char *address, struct client *c, s
     return rc;
 }
 
+int facts_update_domains(struct agent_facts *f, struct client *c, struct err *e)
+{
+    struct reply info;
+    int rc = client_call(c, (const char *const[]){"INFO", "dns"}, 2, &info, e);
+    if (rc != 0)
+        return rc;
+    if (info.type != REPLY_ERROR) {
+        const char *text = reply_text(&info, "");
+        char domain[CHECK_HOST_MAX];
+        memset(&f->domains, 0, sizeof(f->domains));
+        for (unsigned i = 0; i < CONFIG_LIST_MAX && server_info_row(text, "domain_", i, domain, sizeof(domain)); i++)
+            served_domains_add(&f->domains, domain);
+        if (server_info_field(text, "own_subdomain", domain, sizeof(domain)) && domain[0] != '\0')
+            served_domains_add(&f->domains, domain);
+    }
+    reply_fini(&info);
+    return 0;
+}
+
 bool facts_equal(const struct agent_facts *a, const struct agent_facts *b)
 {
     if (strcmp(a->token_file, b->token_file) != 0 || a->own.is_configured != b->own.is_configured)
         return false;
     bool has_same_addresses = strcmp(a->own.text, b->own.text) == 0 && strcmp(a->own.outer, b->own.outer) == 0;
-    return has_same_addresses && a->server_files_hash == b->server_files_hash;
+    bool has_same_domains = memcmp(a->domains.names, b->domains.names, sizeof(a->domains.names)) == 0;
+    return has_same_addresses && has_same_domains && a->server_files_hash == b->server_files_hash;
 }

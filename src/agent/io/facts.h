@@ -6,6 +6,7 @@
 #include <limits.h>
 
 #include "client/own_address.h"
+#include "control/health/own_names.h"
 #include "control/servicefile/io/watch.h"
 
 struct agent_facts {
@@ -14,12 +15,15 @@ struct agent_facts {
     char server_dir[PATH_MAX];                /* the server's directory of service files, on its own host, or "" */
     char server_dir_id[SERVICES_DIR_ID_SIZE]; /* see services_dir_id */
     uint64_t server_files_hash;               /* changes with the number of files there */
+    struct served_domains domains;            /* unused bytes are zero */
 };
 
 void facts_set_token_file(struct agent_facts *f, const struct client_options *o);
-/* Updates the other facts. `address` is the configured address of the host, or NULL. Returns 0 or an error, after
- * which the caller should close the connection. */
+/* Updates the addresses and the directory. `address` is the configured address of the host, or NULL. Returns 0 or
+ * an error, after which the caller should close the connection. */
 int facts_update(struct agent_facts *f, const char *address, struct client *c, struct err *e) MUST_CHECK;
+/* Updates the domains. Errors are those of client_call; if the server declines, the domains stay as they are. */
+int facts_update_domains(struct agent_facts *f, struct client *c, struct err *e) MUST_CHECK;
 bool facts_equal(const struct agent_facts *a, const struct agent_facts *b);
 
 #endif

@@ -29,7 +29,8 @@
 #include "model/registry/host_name.h"
 #include "platform/sys/thread.h"
 
-#define SHARED_POLL_MS 200 /* how often to ask whether the server still loads the files that are left to it */
+#define SHARED_POLL_MS  200   /* how often to ask whether the server still loads the files that are left to it */
+#define DOMAINS_POLL_MS 60000 /* how often to ask for the server's domains, which a reload can change */
 
 /* What the event loop has for the thread. */
 struct uplink_inbox {
@@ -58,6 +59,7 @@ struct uplink {
     struct agent_facts facts;
     struct refresher refresher;
     uint64_t poll_ms;          /* when to update the facts */
+    uint64_t domains_ms;       /* when to update the domains too */
     bool has_news;             /* No round has run since the manifest arrived. */
     bool is_working;           /* The last round succeeded. */
     char reason[ERR_TEXT_MAX]; /* the last failure that was logged */
@@ -147,6 +149,12 @@ static void reconnect_at(struct uplink *u, uint64_t at_ms)
     u->server->due_ms = at_ms;
 }
 
+static int update_domains(struct uplink *u, struct err *e)
+{
+    u->domains_ms = clock_mono_ms() + DOMAINS_POLL_MS;
+    return facts_update_domains(&u->facts, &u->server->client, e);
+}
+
 static int open_connection(struct uplink *u, struct err *e)
 {
     lease_client_reload(u->server);
@@ -162,14 +170,22 @@ static int open_connection(struct uplink *u, struct err *e)
     u->connected_ms = clock_mono_ms();
     u->report_ms = 0;
     rc = refresher_compare(&u->refresher, &u->server->client, e);
+    if (rc == 0)
+        rc = update_domains(u, e);
     if (rc != 0)
         return rc;
     return facts_update(&u->facts, u->options.address, &u->server->client, e);
 }
 
-/* Asks a server on this host for the facts that it decides. For another server, only notices a lost address. */
+/* Asks a server on this host for the facts that it decides. For another server, only notices a lost address and
+ * new domains. */
 static int poll_facts(struct uplink *u, struct err *e)
 {
+    if (clock_mono_ms() >= u->domains_ms) {
+        int rc = update_domains(u, e);
+        if (rc != 0)
+            return rc;
+    }
     if (u->facts.own.is_server_local || u->taken.shares_files)
         return facts_update(&u->facts, u->options.address, &u->server->client, e);
     if (u->options.address != NULL)

@@ -9,6 +9,8 @@ libhealth_a_SOURCES = \
 	src/control/health/metrics.c \
 	src/control/health/options.c \
 	src/control/health/options.h \
+	src/control/health/own_names.c \
+	src/control/health/own_names.h \
 	src/control/health/responses.c \
 	src/control/health/responses.h \
 	src/control/health/scheduler.c \

@@ -25,6 +25,7 @@
 #include "base/metrics.h"
 #include "base/rng.h"
 #include "control/health/budget.h"
+#include "control/health/own_names.h"
 #include "model/registry/registry.h"
 
 #define HEALTH_JITTER_PERCENT 10
@@ -43,6 +44,8 @@ struct probe_job {
     const struct instance *instance;     /* valid until the registry next changes */
     /* the caller sets this from registry_addresses; valid as long as `instance` */
     const struct address_set *resolved;
+    /* health_set_domains sets this; valid until health_done. With NULL, every host name is looked up. */
+    const struct served_domains *domains;
     uint64_t endpoint; /* hash of the target's host and port, for health_connection_closed; 0 holds no connection */
     /* If not 0, the probe times out unless its TCP connection is established within this time. */
     uint32_t connect_timeout_ms;
@@ -56,6 +59,9 @@ struct probe_job {
     bool is_local;                 /* The instance is on this host, whatever its address. */
     const struct program *program; /* Runs instead of a [script NAME] section; used only during prober_start. */
 };
+
+/* Returns what decides whether a host name stands for the job's instance. It borrows the job's specs and domains. */
+struct own_names probe_job_names(const struct probe_job *job);
 
 /* Creates a scheduler. `max_probes` must be at least 1; `seed` seeds the jitter. */
 struct health *health_new(uint32_t max_probes, uint64_t seed, uint64_t now_ms);
@@ -75,6 +81,9 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
  * ignored: the status is CHECK_NONE, the instance was removed, or its checks or address changed. */
 bool health_done(struct health *h, uint64_t probe, const struct probe_result *result, uint64_t now_ms,
                  struct event *ev);
+/* Completes a job with the served domains, before it starts. If its check names its own instance in one of them, the
+ * check's endpoint becomes the instance's. The job need not come from health_due. */
+void health_set_domains(struct health *h, struct probe_job *job, const struct served_domains *domains);
 /* Takes back a probe from health_due that was not started. It is due again once the instance's host name has addresses,
  * or after a second. */
 void health_postpone(struct health *h, uint64_t probe, uint64_t now_ms);

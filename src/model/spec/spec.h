@@ -312,8 +312,9 @@ bool tag_is_plain_name(const char *tag);
 char *tag_fold(const char *tag, char *out);
 
 /* The labels that take precedence over IDs and tags in the DNS names below a service. */
-#define LABEL_ALL   "all"
-#define LABEL_PEERS "peers"
+#define LABEL_ALL     "all"
+#define LABEL_PEERS   "peers"
+#define LABEL_VIRTUAL "virtual" /* only in a service that has virtual addresses */
 /* Returns whether `label` is the first label of the dotted `text`, ignoring case. */
 bool label_is_first(const char *label, const char *text);
 /* Returns whether the first label of a tag or ID is "all" or "peers", which have their own meaning in the DNS names

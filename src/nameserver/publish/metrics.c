@@ -6,7 +6,15 @@
 
 struct publish_values {
     uint64_t names, retired_bytes, stalled_ms;
+    const struct dns_name *own_subdomain;
 };
+
+static void emit_own_subdomain(const void *values, struct metric_sink *sink)
+{
+    const struct dns_name *name = ((const struct publish_values *)values)->own_subdomain;
+    char text[DNS_NAME_TEXT_MAX];
+    metric_field(sink, NULL, "%s", name->len > 0 ? dns_name_text_undotted(name->wire, text) : "");
+}
 
 #define AT(member) METRIC_MEMBER(struct publish_values, member)
 static const struct metric rows[] = {
@@ -14,6 +22,7 @@ static const struct metric rows[] = {
     {"retired_bytes", "rollcall_retired_bytes", "Size of replaced DNS data not yet freed.", AT(retired_bytes)},
     {"publish_stalled_ms", "rollcall_publish_stalled_seconds",
      "Time for which a stalled worker has blocked publishing.", AT(stalled_ms)},
+    {"own_subdomain", NULL, "The subdomain that stands for this cluster, or empty.", .emit = emit_own_subdomain},
 };
 const struct metric_table publish_metrics = METRIC_TABLE(INFO_DNS, rows);
 
@@ -35,7 +44,8 @@ const struct metric_table region_metrics = METRIC_TABLE(INFO_REGIONS, region_row
 void publish_collect(const struct publisher *p, uint64_t mono_ms, struct metric_sink *sink)
 {
     uint64_t since_ms = publish_stalled_since_ms(p);
-    struct publish_values v = {.names = publish_name_count(p), .retired_bytes = answer_db_retired(p->db)};
+    struct publish_values v = {
+        .names = publish_name_count(p), .retired_bytes = answer_db_retired(p->db), .own_subdomain = &p->own_subdomain};
     if (since_ms != 0)
         v.stalled_ms = mono_ms - since_ms;
     metrics_emit(sink, &publish_metrics, &v);

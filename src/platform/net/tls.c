@@ -22,6 +22,7 @@
 
 #include "base/compat.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "platform/net/dial_error.h"
 #include "platform/net/tls_groups.h"
@@ -413,6 +414,15 @@ static bool set_peer_name(SSL *ssl, const char *name)
     unsigned char address[16];
     if (inet_pton(AF_INET, name, address) == 1 || inet_pton(AF_INET6, name, address) == 1)
         return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), name) == 1;
+
+    /* Neither SNI (RFC 6066 section 3) nor a certificate has a final dot. */
+    char undotted[TLSEXT_MAXLEN_host_name + 1];
+    size_t len = strlen(name);
+    if (len > 1 && len <= sizeof(undotted) && name[len - 1] == '.') {
+        cstr_from_bytes(undotted, name, len - 1);
+        name = undotted;
+    }
+
     /* Sets the SNI name. The SSL_set_tlsext_host_name macro is expanded by hand, because it casts away const. */
     return SSL_ctrl(ssl, SSL_CTRL_SET_TLSEXT_HOSTNAME, TLSEXT_NAMETYPE_host_name, (void *)(uintptr_t)name) == 1 &&
            SSL_set1_host(ssl, name) == 1;

@@ -205,17 +205,32 @@ int consul_draft_copy(struct consul_draft *d, const struct instance *i, const ch
 
 /* ── building the instance spec ── */
 
-/* Returns whether the new address or port would make a check send its secrets somewhere else. */
-static bool moves_secrets(const struct check_spec *c, const struct instance_spec *old, const struct spec_input *in)
+/* Returns whether `host` is the service's DNS name or is below it, so that a probe may take it for the instance. */
+static bool is_name_in_service(const struct http_call *call, const char *host, const char *service)
 {
+    while (!publish_is_service_name(call->server->deps->publisher, host, service)) {
+        const char *dot = strchr(host, '.');
+        if (dot == NULL)
+            return false;
+        host = dot + 1;
+    }
+    return true;
+}
+
+/* Returns whether the new address or port would make a check send its secrets somewhere else. */
+static bool moves_secrets(const struct consul_draft *d, const struct http_call *call, const struct check_spec *c,
+                          const struct spec_input *in)
+{
+    const struct instance_spec *old = d->old->spec;
     char text[CHECK_SPEC_TEXT_MAX];
     bool has_secrets = strcmp(check_redact(c, text), c->text) != 0;
     if (!has_secrets)
         return false;
-    bool follows_address = c->host[0] == '\0' || (c->is_consul && host_is_loopback(c->host));
+    bool names_service = is_name_in_service(call, c->host, d->service);
+    bool follows_address = c->host[0] == '\0' || names_service || (c->is_consul && host_is_loopback(c->host));
     if (follows_address && strcmp(spec_address(old, text), in->address) != 0)
         return true;
-    bool follows_port = c->port == 0;
+    bool follows_port = c->port == 0 || (names_service && label_is_first(LABEL_VIRTUAL, c->host));
     return follows_port && old->port != number_at_start(in->port);
 }
 
@@ -241,7 +256,7 @@ static int restrict_inherited_checks(struct consul_draft *d, const struct http_c
             continue;
         if (in->author == NULL || author_reach(old_author) < author_reach(in->author))
             in->author = old_author;
-        if (moves_secrets(c, old, in) && !http_is_allowed(call, RIGHT_OPERATOR, NULL))
+        if (moves_secrets(d, call, c, in) && !http_is_allowed(call, RIGHT_OPERATOR, NULL))
             return err_set(
                 &d->error, ERR_BADARG,
                 "Cannot change the address or port: check %zu has secrets; repeat it, or add ?replace-existing-checks",

@@ -25,6 +25,7 @@ struct probes {
     struct prober *prober;
     struct guard guard;
     uint64_t guard_expiry_ms;
+    struct served_domains domains;
     uint64_t probe_warned_ms, late_warned_ms, share_warned_ms; /* monotonic time of the last warning of each kind */
     bool has_warned_connections;
 };
@@ -261,12 +262,14 @@ void probes_run(struct probes *p, const struct probe_job *job)
     refresh_guard(p);
     struct probe_job located = *job;
     located.is_of_other_host = is_of_other_host(p, job);
+    health_set_domains(p->health, &located, &p->domains);
     if (prober_start(p->prober, &located, &e) != 0)
         on_done(p, job->probe, &(struct probe_result){.status = CHECK_NONE, .summary = e.text});
 }
 
 /* Called for each registration. Returns ERR_BADARG if the guard is certain to deny the target of one of its checks,
- * and 0 otherwise. Host names are judged when they are probed. */
+ * and 0 otherwise. Host names are judged when they are probed, even the instance's own DNS names, so that a backup
+ * is restored whatever the domains are. */
 static int verify_targets(void *arg, const struct event *ev, struct err *e)
 {
     struct probes *p = arg;
@@ -295,6 +298,16 @@ static int verify_targets(void *arg, const struct event *ev, struct err *e)
     return 0;
 }
 
+static void read_domains(struct served_domains *out, const struct config *c)
+{
+    char text[DNS_NAME_TEXT_MAX];
+    out->n = 0;
+    for (size_t i = 0; i < c->dns.n_domains; i++)
+        served_domains_add(out, dns_name_text_undotted(c->dns.domains[i].wire, text));
+    if (c->own_subdomain.len > 0)
+        served_domains_add(out, dns_name_text_undotted(c->own_subdomain.wire, text));
+}
+
 int probes_module_start(struct probes *p, const struct probes_module_deps *deps, const struct module_settings *settings,
                         struct err *e)
 {
@@ -309,6 +322,7 @@ int probes_module_start(struct probes *p, const struct probes_module_deps *deps,
                                      .arg = p};
     p->deps = *deps;
     p->config = settings->config;
+    read_domains(&p->domains, p->config);
     p->health = core_deps(deps->core)->health;
     registry_set_verifier(core_deps(deps->core)->registry, verify_targets, p);
     return prober_new(&o, &p->prober, e);
@@ -327,6 +341,7 @@ static void reloaded(void *self, const struct module_settings *settings)
 {
     struct probes *p = self;
     p->config = settings->config;
+    read_domains(&p->domains, p->config);
 }
 
 static void on_event(void *self, enum module_event event)

@@ -56,17 +56,19 @@ void target_init(struct probe_target *t, const struct probe_job *job, const stru
     const char *client = spec_token(job->spec);
     if (client == NULL)
         client = job->service;
-    *t = (struct probe_target){.guard = guard,
+    *t = (struct probe_target){.names = probe_job_names(job),
+                               .guard = guard,
                                .client = hash_bytes(client, strlen(client), 0),
                                .port = check->port,
-                               .has_large_token = job->has_large_token,
-                               .is_instance = check->host[0] == '\0'};
-    if (t->port == 0)
+                               .has_large_token = job->has_large_token};
+    enum own_name own_name = own_names_find(&t->names, check->host);
+    t->is_instance = check->host[0] == '\0' || own_name != OWN_NAME_NONE;
+    if (t->port == 0 || own_name == OWN_NAME_VIRTUAL)
         t->port = job->spec->port;
 
     char registered[ADDRESS_TEXT_MAX];
     const char *host = check->host;
-    if (t->is_instance)
+    if (host[0] == '\0')
         host = spec_target(job->spec, NULL, registered);
     CSTR_COPY(t->host, host);
     spec_target(job->spec, job->resolved, t->instance);
@@ -120,6 +122,8 @@ const char *target_address(const struct probe_target *t, const char *host)
     if (t->is_instance && strcasecmp(host, t->host) == 0)
         return t->instance;
     if (t->replaces_loopback && host_is_loopback(host))
+        return t->instance;
+    if (own_names_find(&t->names, host) == OWN_NAME_DIRECT) /* as the location of a redirect */
         return t->instance;
     return host;
 }

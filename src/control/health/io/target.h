@@ -14,12 +14,13 @@
 struct probe_target {
     char host[CHECK_HOST_MAX];       /* the check's host, or else the instance's */
     char instance[ADDRESS_TEXT_MAX]; /* the instance's address; its host name only while that is unresolved */
+    struct own_names names;
     const struct guard *guard;
     enum probe_reach reach;
     uint64_t client; /* hash of the author's token, or of the service for an administrator */
     uint16_t port;
     bool has_large_token;   /* see struct probe_job */
-    bool is_instance;       /* The check names no host, or the instance's own host name. */
+    bool is_instance;       /* The check names no host, the instance's host name, or one of its DNS names. */
     bool replaces_loopback; /* The check has mode=consul, and the instance is on another host. */
     bool misses_instance;   /* Without that mode, such a check tests this host instead. */
 };
@@ -36,8 +37,8 @@ const char *target_filter(const void *target, const struct sockaddr *to);
  * probe can no longer reach rollcall or etcd, and keeps any access to loopback only if that server is on this host. */
 void target_redirected(struct probe_target *t, const char *address);
 /* Returns what to connect to for `host`, which is t->host or the host of a redirect. That is the instance's address if
- * `host` stands for the instance: as the default host of the check, as its host name, or as a loopback host in Consul's
- * mode. Otherwise it is `host` itself. */
+ * `host` stands for the instance: as the default host of the check, as its host name, as one of its DNS names
+ * (control/health/own_names.h), or as a loopback host in Consul's mode. Otherwise it is `host` itself. */
 const char *target_address(const struct probe_target *t, const char *host);
 /* Returns whether connecting to `host` needs a name lookup. */
 bool target_needs_lookup(const struct probe_target *t, const char *host);
