@@ -82,6 +82,14 @@ static const char *describe_finding(const struct explanation *x, const struct in
     return with_detail(finding_rules[i->verdict.finding].text, detail[0] != '\0' ? detail : NULL, buffer);
 }
 
+static bool has_only_external_checks(const struct instance_spec *spec)
+{
+    for (size_t k = 0; k < spec->n_checks; k++)
+        if (spec_external_status(spec, k) == CHECK_NONE)
+            return false;
+    return spec->n_checks > 0;
+}
+
 /* Says what is known about the health of a passing, warning or critical instance, or returns "". The result may point
  * into `buffer`. */
 static const char *describe_health(const struct explanation *x, const struct instance *i, char buffer[TEXT_MAX])
@@ -108,6 +116,8 @@ static const char *describe_health(const struct explanation *x, const struct ins
     }
     if (i->verdict.state == STATE_PASSING && instance_n_check_specs(i) == 0)
         return "nothing checks it";
+    if (has_only_external_checks(i->spec))
+        return EXTERNAL_CHECK_LABEL ": " EXTERNAL_CHECK_OUTPUT;
 
     /* If another node runs the checks, only the alert has their output. */
     bool has_results = instance_is_overdue(i) || instance_n_checks(i) > 0;

@@ -48,6 +48,8 @@ static void write_check(struct writer *w, const struct render_context *context, 
     const struct check_spec *check = instance_check_spec(i, k);
     enum check_outcome outcome = instance_check_outcome(i, k);
     enum failure_kind failure = state->kind != FAILURE_NONE ? state->kind : outcome_failure(outcome);
+    enum check_status external = k < i->spec->n_checks ? spec_external_status(i->spec, k) : CHECK_NONE;
+    bool is_external = external != CHECK_NONE;
     char buffer[CHECK_SPEC_TEXT_MAX];
 
     writer_open_map(w, NULL);
@@ -55,9 +57,11 @@ static void write_check(struct writer *w, const struct render_context *context, 
     if (check->has_tag)
         writer_text(w, "tag", check_tag(check, buffer));
     writer_text(w, "from", i->spec->n_checks > 0 ? "instance" : "service");
-    writer_text(w, "status", check_status_name(outcome_status(outcome)));
+    writer_text(w, "status", check_status_name(is_external ? external : outcome_status(outcome)));
     writer_number(w, "since_ms", elapsed_ms(context, state->since_ms));
-    writer_text(w, "output", visible_output(context, i, state, buffer));
+    writer_text(w, "output", is_external ? EXTERNAL_CHECK_OUTPUT : visible_output(context, i, state, buffer));
+    if (is_external)
+        writer_bool(w, "external", true);
     if (state->witness != WITNESS_NONE)
         writer_text(w, "witness", witness_names[state->witness]);
     if (failure != FAILURE_NONE)

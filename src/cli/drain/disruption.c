@@ -16,6 +16,7 @@
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "cli/drain/instance_port.h"
+#include "cli/list/tables.h"
 #include "client/cmdline/screen.h"
 #include "model/registry/override/override.h"
 #include "platform/net/socket_address.h"
@@ -216,7 +217,7 @@ static const char *examine_released(struct assessment *a, const struct reply *li
     if (obstacle == closed_port)
         CSTR_COPY(target->failure, DISRUPTION_REFUSED);
     else if (check != NULL)
-        snprintf(target->failure, sizeof(target->failure), "%s: %s", reply_field_text(check, "check", ""),
+        snprintf(target->failure, sizeof(target->failure), "%s: %s", list_check_name(check),
                  reply_field_text(check, "output", "failed"));
     else if (!is_up(listed) && !reply_field_is_true(listed, "served"))
         CSTR_COPY(target->failure, describe_state(listed));

@@ -23,6 +23,11 @@ const char *list_check_summary(const struct reply *instance, const struct reply 
     return is_below_threshold ? "failing" : status;
 }
 
+const char *list_check_name(const struct reply *check)
+{
+    return reply_field_is_true(check, "external") ? EXTERNAL_CHECK_LABEL : reply_field_text(check, "check", "?");
+}
+
 /* Writes a check's output and, if it is the last word of a silent agent, its age. */
 static void write_output(const struct reply *instance, const struct reply *check, struct buf *out)
 {
@@ -65,12 +70,14 @@ static void find_vacant_tags(const struct packed_list *instances, struct buf *ou
 }
 
 /* Returns true if a check's result explains a problem: it does not pass, it is the last word of a silent agent, its
- * instance is unverified, or no instance has its tag. */
+ * instance is unverified, no instance has its tag, or it is not run, so that its passing proves nothing. */
 static bool explains_problem(const char *vacant_tags, const struct reply *instance, const struct reply *check)
 {
     const char *tag = reply_field_text(check, "tag", "");
     bool is_unverified = finding_parse(reply_field_text(instance, "finding", "")) == FINDING_UNVERIFIED;
     if (reply_field_number(instance, "silent_ms", -1) >= 0 || is_unverified)
+        return true;
+    if (reply_field_is_true(check, "external"))
         return true;
     if (tag[0] != '\0')
         return cstr_list_contains(vacant_tags, tag);
@@ -118,8 +125,7 @@ static void add_check_rows(struct screen_table *t, const char *vacant_tags, cons
             continue;
         struct buf output = {0};
         write_output(instance, check, &output);
-        add_check_row(t, id, list_check_summary(instance, check), reply_field_text(check, "check", "?"),
-                      buf_cstr(&output));
+        add_check_row(t, id, list_check_summary(instance, check), list_check_name(check), buf_cstr(&output));
         buf_fini(&output);
     }
 }

@@ -33,7 +33,7 @@ static void write_cause(const struct reply *instance, struct buf *out)
         return;
     }
     const char *output = reply_field_text(check, "output", "");
-    buf_puts(out, reply_field_text(check, "check", "?"));
+    buf_puts(out, list_check_name(check));
     if (output[0] != '\0')
         buf_printf(out, ": %s", output);
 }

@@ -20,6 +20,8 @@ void list_write_overrides(const struct packed_list *overrides, struct buf *out);
  * probes have failed, but not enough of them. A check with a tag is "tagged" or
  * "untagged" instead, because failing is its normal state on a standby. */
 const char *list_check_summary(const struct reply *instance, const struct reply *check);
+/* Returns what to call a check: its definition, unless it is external. */
+const char *list_check_name(const struct reply *check);
 /* Writes a table of check results, overdue renewals and host name resolution errors. */
 void list_write_checks(const struct packed_list *instances, bool has_all_checks, struct buf *out);
 /* Writes a sentence for each instance that has a finding, which is the reason for its grade. */

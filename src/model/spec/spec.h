@@ -199,6 +199,9 @@ const char *spec_check_meta(const struct instance_spec *d, const char *prefix, s
 bool spec_has_consul_weights(const struct instance_spec *d);
 /* Returns the registered weight for the warning state, which may be 0, or `fallback` if there is none. */
 uint16_t spec_warning_weight(const struct instance_spec *d, uint16_t fallback);
+/* What users see in place of an external check's definition, which only reserves its position, and of its output. */
+#define EXTERNAL_CHECK_LABEL  "external check"
+#define EXTERNAL_CHECK_OUTPUT "not run; its status is the one that was registered"
 /* Returns the status that the registration states for the check at index `k`, or CHECK_NONE unless it is external. */
 enum check_status spec_external_status(const struct instance_spec *d, size_t k);
 /* Returns the named port with this normalized name and protocol, which `d` owns, or NULL. */

@@ -58,9 +58,10 @@ static void fill_real(const struct instance *i, uint16_t k, enum check_status ov
     out->status = status_at(i, k, overall);
     out->output = output_at(i, k);
     out->public_len = k < instance_n_checks(i) ? i->checks->states[k].public_len : 0;
-    out->is_remote = k >= instance_n_checks(i) && spec_external_status(i->spec, k) == CHECK_NONE;
+    bool is_external = spec_external_status(i->spec, k) != CHECK_NONE;
+    out->is_remote = k >= instance_n_checks(i) && !is_external;
     out->notes = cstr_or_empty(notes);
-    out->type = consul_type_name(instance_check_spec(i, k)->type);
+    out->type = is_external ? "" : consul_type_name(instance_check_spec(i, k)->type);
 }
 
 /* Builds the synthetic critical check for an instance state that the real checks do not explain. */

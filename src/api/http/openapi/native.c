@@ -140,6 +140,7 @@ const struct api_type api_native_types[] = {
         {"status", "one of none passing warning critical", NULL},
         {"since_ms", "integer", "The time in this status."},
         {"output", "string", NULL},
+        {"external", "optional boolean", "The check is not run, and has the status that was registered."},
         {"witness", "optional one of pending accepted refused unreached", "What the server has seen of the address."},
         {"failure", "optional one of error refused timeout", "The kind of the latest result, if it is a failure."})},
     {"Region", "The instances of a service in a region, and the routing of the region's clients.",

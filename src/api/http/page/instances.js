@@ -26,7 +26,7 @@ function check_summary(c, {tags, state, owner}) {
 function check_line(c, i, cause) {
   const {state, word} = check_summary(c, i)
   const is_old = "silent_ms" in i && c.check.startsWith("agent:")
-  return h("p", {"data-state": state}, h("code", {}, c.check.split(" ")[0]), " ", h("span", {class: "word"}, is_old ? `${word}, at least ${duration(i.silent_ms)} old` : word),
+  return h("p", {"data-state": state}, h("code", {}, c.external ? "external check" : c.check.split(" ")[0]), " ", h("span", {class: "word"}, is_old ? `${word}, at least ${duration(i.silent_ms)} old` : word),
            !cause?.includes(c.output) && c.output && h("span", {class: "output"}, c.output))
 }
 

@@ -84,6 +84,15 @@ def test_page_says_when_nothing_checks_an_instance(page):
     b.wait(lambda: b.texts(".checks") == ["nothing checks this instance", "ttl passing"])
 
 
+def test_page_says_that_a_catalog_check_is_not_run(page):
+    body = '{"Node": "ext", "Address": "127.0.0.1", "Service": {"Service": "db"},' \
+        '"Check": {"CheckID": "c", "ServiceID": "db", "Status": "passing"}}'
+    assert http_request(page, "PUT", "/v1/catalog/register", body)[0] == 200
+    b = page.page
+    b.open(f"http://{page.http}/#/db")
+    b.wait(lambda: any(text.startswith("external check passing") and "not run" in text for text in b.texts(".checks")))
+
+
 def test_down_services_are_not_called_degraded(page):
     b = page.page
     for line in ("web 10.0.0.5 80 ID a", "web 10.0.0.6 80 ID b", "mail 10.0.0.7 25 TTL 1s"):
