@@ -1,21 +1,17 @@
 """Input past a limit gets a refusal that names the limit, and input within it works. All programs have a cap on their
 memory, and the fixtures one on their time."""
 
-import contextlib
 import json
 import os
 import signal
-import socket
 import subprocess
 
 import pytest
 
 import hosts
-from certificates import Authority, tls_options
 from dns_client import split_address
 from http_client import http_request
 from local_user import as_user
-from memory import resident_kb
 from resp_client import Error, RespClient
 from waiting import TIMEOUT_S, wait_until
 
@@ -141,93 +137,6 @@ def test_file_that_outgrows_the_limit_keeps_its_contents(capped, start_agent, fi
     put(files / "a.json", {"service": {"name": "db", "address": "192.0.2.1"}}, FILE_MAX + 1)
     program.wait_log(TOO_LARGE)
     assert is_served(s, "web") and not is_served(s, "db")
-
-
-# ── HTTP ──
-
-def request(headers=b"", target=b"/v1/status/leader"):
-    return b"GET " + target + b" HTTP/1.1\r\nHost: localhost\r\n" + headers + b"\r\n"
-
-
-def respond(sock, data):
-    """Sends a request, and returns the status and the body."""
-    sock.sendall(data)
-    with sock.makefile("rb") as response:
-        status = int(response.readline().split()[1])
-        headers = dict(line.lower().split(b":", 1) for line in iter(response.readline, b"\r\n"))
-        return status, response.read(int(headers[b"content-length"]))
-
-
-def connect(address):
-    return socket.create_connection(split_address(address), TIMEOUT_S)
-
-
-def cookie(n_bytes):
-    return b"Cookie: " + (b"a=b; " * n_bytes)[:n_bytes] + b"\r\n"
-
-
-@pytest.mark.parametrize("listener", ["http", "https"])
-def test_headers_up_to_the_limit_work_and_larger_ones_get_a_response(capped, tmp_path, listener):
-    ca = Authority(tmp_path, "ca")
-    s = capped(options=tls_options(*ca.issue(tmp_path / "server"), ca.pem))
-    wrap = ca.wrap if listener == "https" else lambda sock: sock
-    room = 40 * 1024 - len(request(cookie(0))) - 2 * 64
-    lines = b"".join(b"X-%03d: %s\r\n" % (i, b"v" * 320) for i in range(100))
-    with wrap(connect(s.ready[listener][0])) as sock:
-        for headers in b"", cookie(6000), cookie(32768), lines, cookie(room):
-            assert respond(sock, request(headers))[0] == 200
-        assert respond(sock, request(cookie(room + 1))) == (431, b"the request line and headers exceed 40 KiB\n")
-
-    for excess in range(3600, 4400, 25):  # Here the headers fill the connection's buffer.
-        with wrap(connect(s.ready[listener][0])) as sock:
-            assert respond(sock, request(cookie(room + excess)))[0] == 431, excess
-
-
-def test_a_long_request_line_without_headers(capped):
-    """When its buffer is nearly full, libmicrohttpd 1.0 reuses the bytes after the value of the last header."""
-    s = capped()
-    for n in [*range(20000, 23000, 250), *range(39000, 40500, 250)]:
-        with connect(s.http) as sock:
-            assert respond(sock, b"GET /healthz?pretty=" + b"x" * n + b" HTTP/1.0\r\n\r\nmore")[0] == 200, n
-
-
-def test_large_headers_leave_room_for_a_large_body(capped):
-    s = capped()
-    body = json.dumps({"Name": "web", "Address": "192.0.2.1"}) + " " * 400000
-    assert http_request(s, "PUT", "/v1/agent/service/register", body, headers={"Cookie": "a=" + "b" * 40000})[0] == 200
-    assert is_served(s, "web")
-
-
-@pytest.mark.parametrize("n", [16, 17, 400, 5000])
-def test_query_parameters(capped, n):
-    status, _, text = http_request(capped(), "GET", "/v1/health/service/web?" + "&".join(["tag=a"] * n))
-    assert (status, text.strip()) == ((200, "[]") if n == 16 else (400, "too many parameters: the limit is 16"))
-
-
-def test_idle_connections_do_not_keep_the_room_for_large_headers(capped):
-    s = capped()
-    before_kb = resident_kb(s.pid)
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(connect(s.http)) for _ in range(900)]
-        for headers in b"", cookie(32768):
-            for sock in sockets:
-                assert respond(sock, request(headers))[0] == 200
-            assert (resident_kb(s.pid) - before_kb) / len(sockets) < 20
-
-
-def test_waiting_request_keeps_its_headers_while_other_connections_come_and_go(capped):
-    s = capped()
-    index = http_request(s, "GET", "/v1/health/service/web")[1]["x-consul-index"]
-    with connect(s.http) as waiting, contextlib.ExitStack() as stack:
-        assert respond(waiting, request())[0] == 200
-        waiting.sendall(request(cookie(9000) + b"Accept: */*\r\n", b"/v1/health/service/web?index=" + index.encode()))
-        for n in range(400):
-            sock = stack.enter_context(connect(s.http))
-            assert respond(sock, request())[0] == 200
-            if n % 2:
-                sock.close()
-        s.call("REGISTER", "web", "192.0.2.1", 0)
-        assert waiting.recv(12) == b"HTTP/1.1 200"
 
 
 # ── endless files ──

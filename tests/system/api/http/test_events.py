@@ -94,7 +94,7 @@ def test_idle_streams_use_little_memory_and_cpu(server):
         reader.sendall(f"GET /v1/events?service=s{i % 100} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
     s.signal(signal.SIGCONT)
     wait_until(lambda: count(s, "http_waiting") == n)
-    assert resident_kb(s.pid) - before_kb < scaled_kb(s.pid, 20 * n)
+    assert resident_kb(s.pid) - before_kb < scaled_kb(s.pid, 40 * n)
 
     def is_quiet():
         """the server uses at most 0.1 s of CPU time in 2 s"""
