@@ -22,7 +22,6 @@ import errno
 import os
 import pathlib
 import re
-import resource
 import shutil
 import signal
 import socket
@@ -38,6 +37,7 @@ pytest.register_assert_rewrite("checked_service", "http_client", "saturation", "
 
 import agent_process  # noqa: E402
 import cluster as real_cluster  # noqa: E402
+import descriptors  # noqa: E402
 import hosts  # noqa: E402
 import outcomes  # noqa: E402
 import rollcall_server  # noqa: E402
@@ -72,9 +72,6 @@ def pytest_configure(config):
     # Shells ignore SIGINT in background jobs, and child processes inherit that. Installing a handler makes children
     # start with the default action, so that tests can interrupt them.
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    # A login session starts with a limit of 1,024 descriptors, and some tests open thousands of connections.
-    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 65536), hard))
     config.addinivalue_line("markers", "seconds(n): the test may take n seconds; the longest tests start first")
     config.addinivalue_line("markers", "third_party: tests a browser, a third-party client or a test tool; "
                             "other tests cover the same server code, so sanitizer runs omit it")
@@ -82,6 +79,7 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "costly: takes seconds of CPU time, so CI runs only a sample of these tests")
     config.addinivalue_line("markers", "no_sanitizer: does not apply to a sanitizer build")
     config.addinivalue_line("markers", "ipv6: needs the address ::1, which many containers lack")
+    config.pluginmanager.register(descriptors)
     config.pluginmanager.register(outcomes)
     for name, description in OPT_IN_MARKERS.items():
         config.addinivalue_line("markers", f"{name}: {description}")

@@ -71,6 +71,7 @@ def test_a_full_node_exits_and_keeps_its_writes(cluster):
     wait_until(lambda: served_ids(node) >= acknowledged, what="every acknowledged instance is served")
 
 
+@pytest.mark.descriptors(5100)  # Even if a few suffice, the test can be a whole backlog ahead of the server.
 def test_the_event_loop_exits_in_the_same_way(server):
     """An idle connection needs little more than its place in libev's table, which then grows by a large step."""
     s = server()

@@ -83,6 +83,7 @@ def test_stream_is_filtered_by_token_permissions(server, tmp_path):
 
 
 @pytest.mark.extended
+@pytest.mark.descriptors(13000)  # The server then accepts 2,000 HTTP connections.
 def test_idle_streams_use_little_memory_and_cpu(server):
     n = 2000
     s = server(options={"http.clients": n + 10, "http.clients_per_address": n + 10}, env=MEASURED)

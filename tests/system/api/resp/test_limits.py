@@ -286,19 +286,10 @@ def test_fragmented_requests(server):
 
 # ── connection limits ──
 
-@pytest.fixture
-def many_descriptors():
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    yield hard
-    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
-
-
 @pytest.mark.extended
-def test_ten_thousand_idle_connections(server, many_descriptors):
+@pytest.mark.descriptors(17000)
+def test_ten_thousand_idle_connections(server):
     n = 10000
-    if many_descriptors < 1.7 * n:
-        pytest.skip(f"only {many_descriptors} file descriptors are allowed")
     s = server(options={"registry.clients": n + 10, "dns.tcp_clients": 10, "health.max_probes": 10}, env=MEASURED)
     before = resident_kb(s.pid)
     idle = []

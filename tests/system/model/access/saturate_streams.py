@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import resource
 import socket
 from pathlib import Path
 
@@ -51,11 +50,6 @@ def http_head(method, target, token, length=0):
 
 class Flood(contextlib.ExitStack):
     """Connections that send something and never read."""
-
-    def __init__(self):
-        super().__init__()
-        _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
     def add(self, address, data):
         """Connects to "HOST:PORT" or the path of a Unix socket. The server may close the connection at any time."""

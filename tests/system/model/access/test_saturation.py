@@ -33,6 +33,7 @@ def test_every_resource_has_a_saturator():
 
 @pytest.mark.costly
 @pytest.mark.extended
+@pytest.mark.descriptors(4096)
 @pytest.mark.parametrize("saturator", SATURATORS, ids=lambda saturator: saturator.fill.__name__)
 def test_bystander_is_unaffected(saturator, server, request, tmp_path):
     with Upstream(saturator.upstream or found) as upstream:

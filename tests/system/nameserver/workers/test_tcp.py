@@ -28,15 +28,6 @@ def counter(s, name):
     return int(next(line.split(":")[1] for line in info.splitlines() if line.startswith(name + ":")))
 
 
-@pytest.fixture
-def files():
-    """Raises the file descriptor limit of this process and yields the new limit."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 65536), hard))
-    yield min(hard, 65536)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
-
-
 def test_thousand_pipelined_queries(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80)
@@ -143,15 +134,16 @@ def open_idle(host, port, n, addresses=50):
 
 @pytest.mark.seconds(300)
 @pytest.mark.extended
-def test_ten_thousand_idle_connections(server, files):
-    n = min(10000, files - 200)
+@pytest.mark.descriptors(10200)
+def test_ten_thousand_idle_connections(server):
+    n = 10000
     s = server(options={"server.workers": 2, "dns.tcp_clients": 1000,
                         "dns.tcp_clients_per_address": 1000})
     s.call("REGISTER", "web", "10.0.0.1", 80)
     sockets = open_idle(s.dns.host, s.dns.port, n)
     wait_until(lambda: counter(s, "tcp_accepted") == n, 60, "all connections are accepted")
     assert counter(s, "tcp_open") <= 2000
-    assert n <= 2000 or counter(s, "tcp_evicted") > 0
+    assert counter(s, "tcp_evicted") > 0
     for _ in range(20):
         assert s.query_records(NAME, tcp=True) == ["10.0.0.1"]
         assert s.query_records(NAME) == ["10.0.0.1"]
@@ -160,7 +152,7 @@ def test_ten_thousand_idle_connections(server, files):
     wait_until(lambda: counter(s, "tcp_open") == 0, 60, "all connections are closed")
 
 
-def test_descriptor_exhaustion_evicts_old_connections(server, files):
+def test_descriptor_exhaustion_evicts_old_connections(server):
     s = server(options={"dns.tcp_clients": 1000, "dns.tcp_clients_per_address": 1000})
     s.call("REGISTER", "web", "10.0.0.1", 80)
     resource.prlimit(s.pid, resource.RLIMIT_NOFILE, (64, 64))

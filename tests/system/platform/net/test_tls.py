@@ -195,12 +195,11 @@ def stack():
         yield stack
 
 
+@pytest.mark.descriptors(7000)  # The server then accepts 1,000 connections on each port.
 @pytest.mark.parametrize("listener", ["registry", "https"])
 def test_handshakes_do_not_delay_renewals(server, ca, tmp_path, stack, listener):
     """The server finds all ClientHellos at once, and is stopped again as soon as it has answered the renewals."""
     s = server(options=tls_options(*ca.issue(tmp_path / "server", key_type=["rsa:2048"]), ca.pem))
-    if any(int(limit) < 1000 for limit in re.findall(r"event=file_limit_low .* http_clients=(\d+)", s.log())):
-        pytest.skip("the limit on open files leaves the server too few connections")
     hello, answered = ca.client_hello(), select.poll()
     burst = [stack.enter_context(socket.create_connection(split_address(s.ready[listener][0]))) for _ in range(900)]
     with resp(s, ca) as c:
