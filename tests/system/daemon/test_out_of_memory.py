@@ -166,6 +166,7 @@ def assert_serves(s):
 
 @pytest.mark.costly
 @pytest.mark.extended
+@pytest.mark.descriptors(13000)
 def test_floods_on_all_ports_fit_the_stated_limit(server):
     with contextlib.ExitStack() as stack:
         s = start_limited(server, stack, int(1.6 * GB), {"server.workers": 1, "registry.clients": 2000})
@@ -198,6 +199,7 @@ def test_unread_responses_for_envoy_keep_no_parsed_request(server):
 
 @pytest.mark.soak
 @pytest.mark.seconds(900)
+@pytest.mark.descriptors(16000)
 def test_floods_with_tls_fit_the_stated_limit(server, tmp_path):
     ca = Authority(tmp_path, "ca")
     spare_files = resource.getrlimit(resource.RLIMIT_NOFILE)[0] - 11000
@@ -215,6 +217,7 @@ def test_floods_with_tls_fit_the_stated_limit(server, tmp_path):
 
 
 @pytest.mark.extended
+@pytest.mark.descriptors(17000)
 def test_oversized_handshakes_are_limited_but_ordinary_ones_are_not(server, tmp_path):
     ca = Authority(tmp_path, "ca")
     s = server(options=tls_options(*ca.issue(tmp_path / "server"), ca.pem))
