@@ -601,8 +601,8 @@ static int parse_type(const char *word, char **storage, struct check_spec *s, st
 
 #define PLAIN_WORD_MAX 64
 
-/* If the word has a duration such as 1m30s, writes it with 90s, which is the form that every release reads from the
- * store. `previous` is the word before it. Returns the new length, or else 0. */
+/* If the word has a duration such as 1m30s, writes it with 90s, so that the check keeps its identity, which is its
+ * text. `previous` is the word before it. Returns the new length, or else 0. */
 static size_t plain_duration_word(const char *previous, const char *word, char out[PLAIN_WORD_MAX])
 {
     char value[PLAIN_WORD_MAX];
