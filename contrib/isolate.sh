@@ -22,7 +22,8 @@ is_kept() {
     esac
 }
 
-# isolate DIRECTORY: later commands get only the variables above, DIRECTORY as TMPDIR, and a new home in it.
+# isolate DIRECTORY: later commands get only the variables above, DIRECTORY as TMPDIR, and a new home in it. Their
+# servers may probe only loopback.
 isolate() {
     local variable proxy=${https_proxy:-${HTTPS_PROXY:-${http_proxy:-${HTTP_PROXY:-}}}} home=${HOME:-$1/home}
 
@@ -37,6 +38,8 @@ isolate() {
     done
     export HOME=$1/home TMPDIR=$1 LANG=C.UTF-8
     export ROLLCALL_CONFIG=/dev/null # This host's client.conf is for other servers.
+    # A sample address such as 10.0.0.1 may be a real host on the LAN. See also tests/lib/python/confinement.py.
+    export ROLLCALLD_OPT_HEALTH_ALLOW="127.0.0.0/8, ::1/128, 0.0.0.0/32, ::/128"
 
     # Without this file, curl would go on to the home directory in /etc/passwd.
     mkdir "$HOME" && touch "$HOME/.curlrc"

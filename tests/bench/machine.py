@@ -12,6 +12,7 @@ import time
 
 # The library comes last in the path because both directories have a cluster.py.
 sys.path.append(os.path.join(os.path.dirname(os.path.realpath(__file__)), "../lib/python"))
+import confinement  # noqa: E402
 import processes  # noqa: E402
 import tools  # noqa: E402
 
@@ -165,13 +166,13 @@ class Neighbours:
 children = []
 
 
-def start(command, core=None, **kw):
+def start(command, core=None, env=os.environ, **kw):
     """Starts a child, optionally pinned to `core`. If setpriv is available, the child is killed when this process
     exits."""
     prefix = ["setpriv", "--pdeathsig", "KILL"] if shutil.which("setpriv") else []
     if core is not None:
         prefix += ["taskset", "-c", str(core)]
-    children.append(subprocess.Popen([*prefix, *command], **kw))
+    children.append(subprocess.Popen([*prefix, *command], env=confinement.environment(env), **kw))
     return children[-1]
 
 

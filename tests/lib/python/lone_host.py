@@ -13,6 +13,7 @@ machine's systemd-resolved or nscd. All of 10.77.0.0/24 is local. Requires root;
 import os
 import subprocess
 
+import confinement
 from hosts import NETWORK, Namespace
 from tools import Tool
 from waiting import TIMEOUT_S
@@ -53,7 +54,8 @@ class LoneHost(Namespace):
 
     def _command(self, name, args):
         tool = Tool(name)
-        return [*self.wrapper, tool.program, *map(str, args)], tool.env
+        with self:
+            return [*self.wrapper, tool.program, *map(str, args)], confinement.environment(tool.env)
 
     def start(self, name, *args, stdin=subprocess.DEVNULL, **kw):
         """Starts a program in the background. close() kills it."""

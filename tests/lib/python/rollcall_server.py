@@ -11,6 +11,7 @@ import time
 
 import redis
 
+import confinement
 from dns_client import DnsClient, split_address
 from waiting import TIMEOUT_S, send_signal, wait_until
 
@@ -107,12 +108,13 @@ class Server:
     def launch(self, *args):
         """Starts the process without waiting for readiness, which on a cluster node depends on etcd."""
         self._close_ready()
+        env = {**confinement.environment(os.environ), **self.env}
         self._ready_fd, write_end = os.pipe()
         try:
             with open(self.stderr_path, "ab") as log:
                 self.process = subprocess.Popen([*self.command, *args, "--ready-fd", str(write_end)],
                                                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory,
-                                                pass_fds=[write_end, *self.pass_fds], env={**os.environ, **self.env})
+                                                pass_fds=[write_end, *self.pass_fds], env=env)
         finally:
             os.close(write_end)
 

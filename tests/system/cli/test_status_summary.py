@@ -41,7 +41,7 @@ def test_summary_of_a_standalone_server(server):
 
 
 def test_passing_instances_do_not_make_every_service_healthy(server):
-    s = server()
+    s = server(options={"forward.upstreams": "127.0.0.1:9"})
     s.call("REGISTER", "unresolved", "db.example.invalid", 5432)
     s.call("REGISTER", "db", "10.0.0.5", 5432, "ID", "a", "CHECK", "ttl 1h tag=primary")
     s.call("REPORT", "db", "a", "PASSING")

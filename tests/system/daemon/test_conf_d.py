@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+import confinement
 from waiting import TIMEOUT_S
 
 ROLLCALLD = os.path.abspath(os.environ["ROLLCALLD"])
@@ -19,7 +20,8 @@ def run(directory, files, *args):
                           text=True, timeout=TIMEOUT_S, check=False)
 
 
-def test_later_files_win_and_the_origin_is_shown(tmp_path):
+def test_later_files_win_and_the_origin_is_shown(tmp_path, monkeypatch):
+    monkeypatch.delenv(confinement.VARIABLE)  # It would be shown too, and this test starts no server.
     files = {"main.conf": "[dns]\nttl = 1s\nmax_answers = 3\nchaos = no\n[service web]\nttl = 7s\n",
              "conf.d/local.conf": "\n[dns]\nttl = 4s\nchaos = no\n",
              "conf.d/cluster.conf": "[dns]\nttl = 3s\n[service web]\nmax_answers = 2\n",

@@ -308,7 +308,7 @@ def variants(api, schema, name):
 @pytest.mark.extended
 def test_server_rejects_what_the_schema_rejects(api):
     assert len(BODIES) == sum("requestBody" in operation for operation in api.operations.values())
-    api.call(REGISTER, WEB)
+    api.call(REGISTER, {**WEB, "Address": "127.0.0.1"})  # The sample checks probe this address.
     disagreements = []
     for line in BODIES:
         method, path = line.split()

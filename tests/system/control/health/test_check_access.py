@@ -9,6 +9,7 @@ import socket
 import pytest
 import redis
 
+import confinement
 import store_file
 from http_client import http_request, register
 from listing import pairs
@@ -135,7 +136,8 @@ def test_remote_client_cannot_use_the_shared_settings(server, tmp_path, start_ne
         assert "1 instance is already" in done.stdout and "shared settings are not restored" in done.stderr
 
 
-def test_allow_list(server, access, t):
+def test_allow_list(server, access, t, monkeypatch):
+    monkeypatch.delenv(confinement.VARIABLE)  # It would override the file.
     config = "[service auto]\ncheck = http://\n[script ok]\ncommand = /bin/true\n[health]\nallow = "
     s = server(config=config + "127.0.0.1\n", env={"http_proxy": "http://127.0.0.1:9"},
                options=access)

@@ -48,7 +48,8 @@ EXPECTED = {
 
 def test_server_loads_every_file(server):
     assert sorted(os.listdir(FILES)) == sorted(f"{name}.json" for name in EXPECTED)
-    s = server(options={"registry.services_dir": FILES, "registry.services_address": "127.0.0.1"})
+    s = server(options={"registry.services_dir": FILES, "registry.services_address": "127.0.0.1",
+                        "forward.upstreams": "127.0.0.1:9"})  # One file has a host name.
     assert s.call("INFO", "services")["service_files_in_error"] == 0
     found = {name: {} for name in EXPECTED}
     instances = {}

@@ -33,7 +33,6 @@ def consul():
 @pytest.fixture
 def importer(server, consul):
     def make(config="", options=None, **kw):
-        options = {"health.allow": "127.0.0.0/8", **(options or {})}  # An outage must not probe the sample addresses.
         return server(config=f"[consul]\nimport = {consul.url}\n{config}", options=options, **kw)
     return make
 
@@ -500,9 +499,8 @@ def test_cluster(cluster, consul):
 def test_cluster_imports_while_any_node_reads_consul(cluster, consul):
     with contextlib.closing(FakeConsul()) as other:
         c = cluster(nodes=0)
-        options = {"health.allow": "127.0.0.0/8"}
-        leader = c.add_leader("n0", config=f"[consul]\nimport = {consul.url}\n", options=options)
-        c.add("n1", config=f"[consul]\nimport = {other.url}\n", options=options)
+        leader = c.add_leader("n0", config=f"[consul]\nimport = {consul.url}\n")
+        c.add("n1", config=f"[consul]\nimport = {other.url}\n")
         c.wait_answer("consul", ["10.9.9.9"])
         consul.fail()
         leader.wait_log("import_stalled")
