@@ -165,7 +165,7 @@ def test_a_backup_has_the_writes_of_other_nodes_or_says_that_it_may_not(cluster)
 
 
 def test_backup_is_identical_at_every_node_and_after_a_restore(cluster):
-    c, rng, n_checks = cluster(nodes=2), random.Random(1), 0
+    c, rng, n_checks = cluster(nodes=2, options={"forward.upstreams": "127.0.0.1:9"}), random.Random(1), 0
     unused = set(re.findall(r"\[([A-Z_]+)", str(c[0].call("HELP", "REGISTER")))) - {"ID"}
     assert "WEIGHT" in unused
     for i in range(60):

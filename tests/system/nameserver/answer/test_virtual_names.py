@@ -80,12 +80,15 @@ def test_duplicate_and_unusable_addresses_are_refused(server):
 
 @pytest.mark.parametrize("config, advice", [(ONE, "Use the name virtual.web instead"), ("", "the option `virtual`")],
                          ids=["with", "without"])
-def test_the_advice_for_different_ports_names_the_virtual_address(server, config, advice):
+@pytest.mark.parametrize("command", ["explain", "doctor"])
+def test_the_advice_for_different_ports_names_the_virtual_address(request, server, config, advice, command):
+    if command == "doctor" and config:
+        request.getfixturevalue("lone_host")  # The doctor connects to the virtual address.
     s = server(config=config)
     for port in (80, 81):
         s.call("REGISTER", "web", "192.0.2.1", port)
-    for output in s.cli("explain", "web", check=False).stdout, s.doctor("web"):
-        assert advice in " ".join(output.split())
+    output = s.doctor("web") if command == "doctor" else s.cli("explain", "web", check=False).stdout
+    assert advice in " ".join(output.split())
 
 
 def test_only_served_instances_of_the_lowest_priority_are_targets(server):
