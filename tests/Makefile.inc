@@ -17,7 +17,7 @@ TESTS += tests/variants/reduced_build
 endif
 
 # Each test runs in an environment of its own.
-EXTRA_DIST += tests/runner/isolate
+EXTRA_DIST += tests/runner/count_packets tests/runner/isolate
 LOG_COMPILER = $(srcdir)/tests/runner/isolate
 
 # Automake and cmocka accept skipped tests.

@@ -5,6 +5,7 @@
 #     logs              directory for the output and the result of each step
 #     TESTS_RETRIED     directory for the logs of tests that pass only on retry
 #     progress_seconds  interval of the progress lines
+#     packet_counter    optionally, the path of tests/runner/count_packets, under which `check` then runs the tests
 #
 # To end within 30 minutes on two CPUs, `contrib/test --all` leaves these to the release check: seven eighths of the
 # costly system tests, most random fault schedules, the benchmarks' smoke test, and, under sanitizers, the slow test
@@ -152,7 +153,8 @@ build() { make -s -j"$jobs" "$@"; }
 check() {
     cd "$work/$1" || return 1
     # The system tests occupy one job.
-    make -s -j$((jobs + 1)) check VERBOSE=1 LOG_FLAGS="$work/src/tests/runner/retry_once" "${@:2}"
+    ${packet_counter:+"$packet_counter"} \
+        make -s -j$((jobs + 1)) check VERBOSE=1 LOG_FLAGS="$work/src/tests/runner/retry_once" "${@:2}"
     status=$?
     sh "$work/src/tests/runner/summarize" . >"$count"
     return $status
