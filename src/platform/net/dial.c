@@ -156,8 +156,10 @@ static int start_connect(struct dial *d, const struct addrinfo *a)
         set_error(d, errno, dial_strerror(errno));
         return -1;
     }
-    if (d->is_hidden)
+    if (d->is_hidden) {
         hide_connection(fd);
+        dial_keep_icmp_errors(fd);
+    }
 
     int rc = connect(fd, a->ai_addr, a->ai_addrlen);
     if (rc != 0 && errno != EINPROGRESS) {

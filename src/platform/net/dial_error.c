@@ -2,10 +2,36 @@
 
 #include <errno.h>
 #include <netinet/in.h>
+#include <netinet/ip_icmp.h>
 #include <string.h>
+#include <time.h> /* for the next header */
 #include <unistd.h>
 
+#include <linux/errqueue.h>
+
 #include "platform/net/sockopt.h"
+
+void dial_keep_icmp_errors(int fd)
+{
+    sockopt_set(fd, IPPROTO_IP, IP_RECVERR, 1);
+}
+
+/* Returns whether the socket has kept an ICMP error that says "administratively prohibited". */
+static bool is_prohibited(int fd)
+{
+    union {
+        struct cmsghdr header;
+        char bytes[CMSG_SPACE(sizeof(struct sock_extended_err) + sizeof(struct sockaddr_in))];
+    } control;
+    struct msghdr message = {.msg_control = &control, .msg_controllen = sizeof(control)};
+    struct sock_extended_err error;
+    if (recvmsg(fd, &message, MSG_ERRQUEUE) < 0 || message.msg_controllen < CMSG_LEN(sizeof(error)))
+        return false;
+
+    memcpy(&error, CMSG_DATA(&control.header), sizeof(error));
+    bool is_unreachable = error.ee_origin == SO_EE_ORIGIN_ICMP && error.ee_type == ICMP_DEST_UNREACH;
+    return is_unreachable && (error.ee_code == ICMP_HOST_ANO || error.ee_code == ICMP_PKT_FILTERED);
+}
 
 int dial_result(int fd)
 {
@@ -13,6 +39,8 @@ int dial_result(int fd)
     socklen_t len = sizeof(error);
     if (getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0)
         return errno;
+    if (error == EHOSTUNREACH && is_prohibited(fd))
+        return DIAL_REJECTED;
     return error == ECONNREFUSED && connection_is_unanswered(fd) ? DIAL_REJECTED : error;
 }
 

@@ -6,8 +6,13 @@
 #include <stdbool.h>
 #include <sys/socket.h>
 
-/* Takes the place of errno when an ICMP error, rather than a TCP reset, has caused ECONNREFUSED. */
+/* Takes the place of errno when an ICMP error, rather than a TCP reset, has caused ECONNREFUSED, or when a
+ * firewall has caused EHOSTUNREACH. */
 #define DIAL_REJECTED (-1)
+
+/* Lets dial_result tell firewalld's rejection from a dead host, which has the same errno in IPv4. Only for a socket
+ * that is closed once it has connected, because a stray ICMP error would end its connection. */
+void dial_keep_icmp_errors(int fd);
 
 /* Returns the outcome of a non-blocking connect whose socket is ready: 0, ECONNREFUSED for a reset, DIAL_REJECTED, or
  * another errno value. Only the first call sees an error. */
