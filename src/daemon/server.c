@@ -26,6 +26,7 @@
 #include "nameserver/forward/options.h"
 #include "nameserver/hostnames/io/cares.h"
 #include "nameserver/workers/module.h"
+#include "platform/sys/privileges.h"
 #include "platform/sys/random.h"
 #include "platform/sys/sd_notify.h"
 
@@ -336,6 +337,16 @@ static void make_core_parts(struct server *s, uint64_t revision)
     s->changelog = changelog_new(c->registry.history, revision);
 }
 
+/* The network of a rootless container is a program, which completes a connection for each SYN. */
+static bool may_send_syns(void)
+{
+    if (!privileges_are_rootless())
+        return true;
+    log_event(LOG_LEVEL_INFO, "ports_untried", "reason", "the server runs in a rootless container", "impact",
+              "an instance without a check or a client stays in DNS when it dies", NULL);
+    return false;
+}
+
 /* Creates the core and its components on the open store. The registry keeps its ID in an upgrade, and otherwise gets a
  * random one. */
 static void make_core(struct server *s)
@@ -358,6 +369,7 @@ static void make_core(struct server *s)
         .store = s->store,
         .first_revision = revision,
         .seed = random_u64(),
+        .sends_syns = may_send_syns(),
     };
     struct core_callbacks callbacks = {.arg = s,
                                        .probe = on_probe,

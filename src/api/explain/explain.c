@@ -16,6 +16,7 @@
 #include "base/text/nearest.h"
 #include "control/alerts/alerts.h"
 #include "control/alerts/host_reports.h"
+#include "model/registry/addresses.h"
 #include "model/registry/cluster/host.h"
 #include "model/registry/port_set.h"
 #include "model/spec/skipped.h"
@@ -79,7 +80,21 @@ static const char *describe_finding(const struct explanation *x, const struct in
                  duration_format_approx(x->context->time->now_ms - i->checks->renewed_ms, age));
     else
         (void)checks_reason(i->checks, detail);
-    return with_detail(finding_rules[i->verdict.finding].text, detail[0] != '\0' ? detail : NULL, buffer);
+    return with_detail(instance_finding_text(i), detail[0] != '\0' ? detail : NULL, buffer);
+}
+
+/* Names the first address that has left alone, and counts the others. Returns `buffer`. */
+static const char *describe_omitted(const struct instance *i, uint32_t syns, char buffer[TEXT_MAX])
+{
+    char address[IP_ADDRESS_TEXT_MAX], others[32] = "";
+    const struct address_set tried = instance_tried_addresses(i, i->spec);
+    unsigned omitted = syns_omitted(syns);
+    unsigned first = (unsigned)__builtin_ctz(omitted);
+    if (__builtin_popcount(omitted) > 1)
+        snprintf(others, sizeof(others), ", like %d more", __builtin_popcount(omitted) - 1);
+    snprintf(buffer, TEXT_MAX, "%s is not served%s: %s", address_set_text(&tried, first, address), others,
+             syn_failure_text(syns_get(syns, first)));
+    return buffer;
 }
 
 static bool has_only_external_checks(const struct instance_spec *spec)
@@ -105,6 +120,10 @@ static const char *describe_health(const struct explanation *x, const struct ins
     if (i->verdict.state == STATE_PASSING && spec_id_is_check_tag(i->spec, i->service->policy.check))
         return "its ID keeps the name of a check's tag after a failover, so register it under another ID";
 
+    uint32_t syns = instance_shown_syns(i);
+    if (instance_is_healthy(i) && syns_omitted(syns) != 0)
+        return describe_omitted(i, syns, buffer);
+
     const char *limit = host_instances_limit(x->context->host_instances, i);
     if (limit != NULL && i->verdict.state == STATE_PASSING)
         return with_detail("its addresses may be incomplete", limit, buffer);
@@ -115,7 +134,7 @@ static const char *describe_health(const struct explanation *x, const struct ins
         return buffer;
     }
     if (i->verdict.state == STATE_PASSING && instance_n_check_specs(i) == 0)
-        return "nothing checks it";
+        return syns != 0 ? "only its port is tried" : "nothing checks it";
     if (has_only_external_checks(i->spec))
         return EXTERNAL_CHECK_LABEL ": " EXTERNAL_CHECK_OUTPUT;
 

@@ -3,6 +3,7 @@
  * An unset attribute is null, so that scripts see a stable shape. Only the fields that describe an exception are
  * omitted. */
 #include "base/minmax.h"
+#include "model/registry/addresses.h"
 #include "nameserver/publish/publish.h"
 #include "model/registry/cluster/host.h"
 #include "model/registry/override/override.h"
@@ -149,6 +150,27 @@ static void write_resolution(struct writer *w, const struct render_context *cont
         writer_text(w, "incomplete", limit);
 }
 
+/* Writes what the server's SYNs have found at each address that has a result. */
+static void write_tried(struct writer *w, const struct instance *i, uint32_t syns)
+{
+    const struct address_set tried = instance_tried_addresses(i, i->spec);
+    char text[IP_ADDRESS_TEXT_MAX];
+
+    writer_open_array(w, "tried");
+    for (unsigned k = 0; address_set_text(&tried, k, text) != NULL; k++) {
+        enum syn_result result = syns_get(syns, k);
+        if (result == SYN_UNKNOWN)
+            continue;
+        writer_open_map(w, NULL);
+        writer_text(w, "address", text);
+        writer_text(w, "result", syn_result_names[result]);
+        if ((syns_omitted(syns) & 1U << k) != 0)
+            writer_text(w, "omitted", syn_failure_text(result));
+        writer_close_map(w);
+    }
+    writer_close_array(w);
+}
+
 static void write_host_drains(struct writer *w, const struct instance *i)
 {
     const struct override *drains[HOST_DRAINS_MAX];
@@ -162,7 +184,7 @@ static void write_host_drains(struct writer *w, const struct instance *i)
 }
 
 /* Writes the fields that appear only if they apply: an override, a host drain, the cause of a failure, an overdue
- * check, the latest passed probe, and the addresses of a host name. */
+ * check, the latest passed probe, the addresses of a host name, and the results of SYNs. */
 static void write_rare_fields(struct writer *w, const struct render_context *context, const struct instance *i)
 {
     char reason[CHECKS_REASON_MAX];
@@ -192,6 +214,8 @@ static void write_rare_fields(struct writer *w, const struct render_context *con
     }
     if (i->spec->has_host)
         write_resolution(w, context, i);
+    if (instance_shown_syns(i) != 0)
+        write_tried(w, i, instance_shown_syns(i));
 }
 
 static void write_record_types(struct writer *w, unsigned records)
@@ -216,7 +240,7 @@ static void write_membership(struct writer *w, const struct render_context *cont
     writer_text(w, "grade", grade_name(instance_grade(i)));
     if (finding_is_notable(i->verdict.finding)) {
         writer_text(w, "finding", finding_rules[i->verdict.finding].name);
-        writer_text(w, "finding_text", finding_rules[i->verdict.finding].text);
+        writer_text(w, "finding_text", instance_finding_text(i));
     }
 
     writer_number(w, "srv_weight", instance_srv_weight(i));

@@ -10,6 +10,7 @@
 #include "api/resp/command_private.h"
 #include "api/resp/listing.h"
 #include "api/resp/resp_backend.h"
+#include "model/registry/addresses.h"
 #include "nameserver/publish/resolve.h"
 #include "nameserver/publish/targets.h"
 
@@ -48,11 +49,12 @@ static bool parse_pick_options(struct command_call *call, struct pick_request *r
 }
 
 /* Returns the address for the client's region if the instance has one, and otherwise one of its IP addresses. */
-static const char *picked_address(const struct registry *r, const struct publish_pick *pick, char out[ADDRESS_TEXT_MAX])
+static const char *picked_address(const struct publish_pick *pick, char out[ADDRESS_TEXT_MAX])
 {
     if (pick->address != NULL)
         return region_address_text(pick->address, out);
-    const struct address_set *resolved = registry_addresses(r, pick->instance);
+    struct served_addresses room;
+    const struct address_set *resolved = instance_served_addresses(pick->instance, &room);
     if (resolved != NULL)
         return address_set_text(resolved, pick->resolved_index, out);
     return spec_target(pick->instance->spec, NULL, out);
@@ -76,7 +78,7 @@ enum command_outcome command_pick(struct command_call *call)
         return COMMAND_REPLIED;
     }
     resp_array(&call->reply, 3);
-    resp_text(&call->reply, picked_address(call->server->registry, &pick, address));
+    resp_text(&call->reply, picked_address(&pick, address));
     resp_int(&call->reply, pick.port);
     resp_text(&call->reply, pick.instance->spec->id);
     return COMMAND_REPLIED;

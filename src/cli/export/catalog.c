@@ -13,6 +13,7 @@
 
 #include "base/array.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "client/pager.h"
 
@@ -127,15 +128,24 @@ static void collect_check_tags(struct catalog_scratch *p, const struct reply *li
     }
 }
 
-/* Returns the n-th IPv6 or IPv4 address of a list, counting from 0, or "". */
-static const char *nth_address(const struct reply *list, bool wants_ipv6, unsigned n)
+/* Returns whether this address of an instance has left DNS alone. */
+static bool is_omitted(const struct reply *instance, const char *address)
 {
-    if (list->type != REPLY_LIST)
-        return "";
+    const struct reply *tried = reply_field_list(instance, "tried");
+    for (size_t i = 0; i < tried->n; i++)
+        if (strcmp(reply_field_text(&tried->items[i], "address", ""), address) == 0)
+            return reply_field(&tried->items[i], "omitted") != NULL;
+    return false;
+}
+
+/* Returns the n-th served IPv6 or IPv4 address of an instance's host name, counting from 0, or "". */
+static const char *nth_address(const struct reply *instance, bool wants_ipv6, unsigned n)
+{
+    const struct reply *list = reply_field_list(instance, "resolved");
     for (size_t i = 0; i < list->n; i++) {
         const char *address = reply_text(&list->items[i], "");
         bool is_ipv6 = strchr(address, ':') != NULL;
-        if (is_ipv6 != wants_ipv6)
+        if (is_ipv6 != wants_ipv6 || is_omitted(instance, address))
             continue;
         if (n == 0)
             return address;
@@ -145,13 +155,25 @@ static const char *nth_address(const struct reply *list, bool wants_ipv6, unsign
 }
 
 /* Formats the n-th IPv4 and the n-th IPv6 address of a resolved host name as "v4,v6". Gives "" if there is neither. */
-static const char *resolved_address(const struct reply *list, unsigned n, char out[ADDRESS_TEXT_MAX])
+static const char *resolved_address(const struct reply *instance, unsigned n, char out[ADDRESS_TEXT_MAX])
 {
-    const char *v4 = nth_address(list, false, n);
-    const char *v6 = nth_address(list, true, n);
+    const char *v4 = nth_address(instance, false, n);
+    const char *v6 = nth_address(instance, true, n);
     bool has_both = v4[0] != '\0' && v6[0] != '\0';
     snprintf(out, ADDRESS_TEXT_MAX, "%s%s%s", v4, has_both ? "," : "", v6);
     return out;
+}
+
+/* Returns `address`, or of "v4,v6" the only one that is served. The result may be `out`. */
+static const char *served_address(const struct reply *instance, const char *address, char out[ADDRESS_TEXT_MAX])
+{
+    const char *comma = strchr(address, ',');
+    if (comma == NULL)
+        return address;
+    cstr_copy_until(out, ADDRESS_TEXT_MAX, address, ",");
+    if (is_omitted(instance, out))
+        return comma + 1;
+    return is_omitted(instance, comma + 1) ? out : address;
 }
 
 /* Fills p->in from one instance of a LIST reply. With `resolves_hosts`, it describes the instance as it is served: with
@@ -166,9 +188,10 @@ static void collect(struct catalog_scratch *p, const struct reply *map, bool res
         .checks = p->checks,
     };
 
-    const struct reply *resolved = reply_field(map, "resolved");
-    if (resolves_hosts && resolved != NULL)
-        p->in.address = resolved_address(resolved, ordinal, p->address);
+    if (resolves_hosts && reply_field(map, "resolved") != NULL)
+        p->in.address = resolved_address(map, ordinal, p->address);
+    else if (resolves_hosts)
+        p->in.address = served_address(map, p->in.address, p->address);
 
     int64_t lease_ms = reply_field_number(map, "lease_ms", 0);
     if (lease_ms >= 0 && lease_ms <= UINT32_MAX)
@@ -340,13 +363,12 @@ static int add_copy(const struct reply *item, unsigned ordinal, const char *serv
 static int add_instance(const struct reply *item, const char *service, const struct catalog_reader *reader,
                         struct collection *into, struct err *e)
 {
-    const struct reply *resolved = reply_field(item, "resolved");
-    if (!reader->resolves_hosts || resolved == NULL)
+    if (!reader->resolves_hosts || reply_field(item, "resolved") == NULL)
         return add_copy(item, 0, service, reader, into, e);
     if (reader->has_hosts != NULL)
         *reader->has_hosts = true;
     char address[ADDRESS_TEXT_MAX];
-    for (unsigned n = 0; resolved_address(resolved, n, address)[0] != '\0'; n++) {
+    for (unsigned n = 0; resolved_address(item, n, address)[0] != '\0'; n++) {
         int rc = add_copy(item, n, service, reader, into, e);
         if (rc != 0)
             return rc;

@@ -119,6 +119,13 @@ static void add_check_rows(struct screen_table *t, const char *vacant_tags, cons
     if (address_lost[0] != '\0')
         add_check_row(t, id, "critical", "address", address_lost);
 
+    const struct reply *tried = reply_field_list(instance, "tried");
+    for (size_t k = 0; k < tried->n; k++) {
+        const char *reason = reply_field_text(&tried->items[k], "omitted", NULL);
+        if (reason != NULL)
+            add_check_row(t, id, "omitted", reply_field_text(&tried->items[k], "address", "?"), reason);
+    }
+
     for (size_t k = is_from_consul ? 1 : 0; k < checks->n; k++) { /* The first then only repeats the state. */
         const struct reply *check = &checks->items[k];
         if (!has_all_checks && !explains_problem(vacant_tags, instance, check))
@@ -172,10 +179,12 @@ void list_write_unchecked(const struct packed_list *instances, struct buf *out)
     struct buf ids = {0};
     size_t n = 0;
     for (size_t i = 0; i < instances->n; i++) {
-        if (reply_field_list(packed_get(instances, i), "checks")->n > 0 || ++n > UNCHECKED_IDS_MAX)
+        const struct reply *instance = packed_get(instances, i);
+        bool is_watched = reply_field_list(instance, "checks")->n > 0 || reply_field_list(instance, "tried")->n > 0;
+        if (is_watched || ++n > UNCHECKED_IDS_MAX)
             continue;
         buf_separate(&ids, ", ");
-        screen_text(&ids, reply_field_text(packed_get(instances, i), "id", "?"));
+        screen_text(&ids, reply_field_text(instance, "id", "?"));
     }
     if (n > UNCHECKED_IDS_MAX)
         buf_printf(&ids, " and %zu more", n - UNCHECKED_IDS_MAX);

@@ -11,7 +11,8 @@
  *
  * Further failures are confirmed again, because only the peers can see a recovery while the owner is cut off.
  *
- * The peers also confirm that a host seems to be dead (control/health/suspicion.h), with one SYN each. */
+ * The peers also confirm that a host seems to be dead (control/health/suspicion.h), or that a port without a check
+ * has failed (control/health/syn_scheduler.h), with one SYN each. */
 #include "cluster/health/confirm.h"
 
 #include <stdio.h>
@@ -25,6 +26,8 @@
 #include "base/xalloc.h"
 #include "cluster/membership/messages.h"
 #include "control/core/core.h"
+#include "control/health/syn_scheduler.h"
+#include "model/registry/addresses.h"
 #include "model/registry/registry.h"
 
 #define RUNNING_MAX      512  /* Concurrent confirmations of one owner. */
@@ -69,6 +72,8 @@ struct peer_probe {
     struct check_spec *check;   /* Owned, because a reload can free a service's default check. */
     struct fair_share *share;
     struct proxy_request request; /* Its strings are no longer valid. */
+    bool is_syn;                  /* It tries one of the instance's addresses, */
+    uint8_t address;              /* which is this one. */
     char service[SERVICE_NAME_MAX + 1];
 };
 
@@ -103,6 +108,12 @@ static uint64_t fingerprint(const struct instance *i, const struct check_spec *s
     for (size_t k = 0; k < ARRAY_LEN(parts); k++)
         hash = hash_text(parts[k], hash);
     return hash;
+}
+
+/* Identifies an address and port that get SYNs. Nodes may resolve a host name to different sets of addresses. */
+static uint64_t syn_fingerprint(const struct instance *i, const char *address)
+{
+    return hash_text(address, i->spec->port);
 }
 
 /* Returns true if the check would test something else on another node, because it is a script or its target is a
@@ -367,6 +378,9 @@ void confirm_verdict(struct confirmer *c, const struct proxy_request *q)
 {
     if (q->value == PORT_FINGERPRINT && q->status != CHECK_NONE)
         suspicions_confirm(core_suspicions(c->deps.core), q->serial, q->status != CHECK_CRITICAL);
+    struct syn_scheduler *syns = core_syn_scheduler(c->deps.core);
+    if (syns != NULL)
+        syn_scheduler_peer_done(syns, q->serial, (enum check_status)q->status, c->deps.time->now_ms);
     struct confirmation *x = find_confirmation(c, q->value);
     if (x == NULL || x->serial != q->serial || x->stage != STAGE_RUNNING)
         return;
@@ -451,6 +465,25 @@ static bool delegate(void *arg, const struct suspicion_task *task)
     q.value = task->action == SUSPICION_RAISE;
     message_send(c->deps.membership, node_of_info(c->deps.membership, i->remote_owner), q);
     return true;
+}
+
+/* Implements core_confirmer.ask_about_port. A node of 4.0 finds no such check, and so confirms nothing. */
+static int ask_about_port(void *arg, const struct instance *i, unsigned address, uint64_t key)
+{
+    struct confirmer *c = arg;
+    char text[IP_ADDRESS_TEXT_MAX];
+    const struct address_set tried = instance_tried_addresses(i, i->spec);
+    address_set_text(&tried, address, text);
+    bool is_only_here = host_is_loopback(text) || cluster_store_is_bound(c->deps.store, i->service->name, i->spec->id);
+    if (is_only_here || !has_node(c, node_is_working_peer))
+        return SYN_NO_PEERS;
+
+    const struct proxy_request q = {.kind = PEER_PROBE,
+                                    .service = i->service->name,
+                                    .id = i->spec->id,
+                                    .serial = key,
+                                    .value = syn_fingerprint(i, text)};
+    return (int)message_send_to_witnesses(c->deps.membership, q);
 }
 
 void confirm_suspicion(struct confirmer *c, const struct proxy_request *q)
@@ -579,8 +612,29 @@ static bool start_probe(struct confirmer *c, const struct instance *i, const cha
     job.id = p->spec->id;
     if (p->check->is_adaptive)
         job.connect_timeout_ms = is_for_suspicion(p) ? SUSPICION_SYN_MS : CONNECT_MS;
+
+    struct address_set target;
+    if (p->is_syn) {
+        const struct address_set tried = instance_tried_addresses(i, i->spec);
+        target = address_set_at(&tried, p->address);
+        job.resolved = &target;
+        job.connect_timeout_ms = SYN_TIMEOUT_MS;
+    }
     core_start_probe(c->deps.core, &job);
     return true;
+}
+
+/* Returns true if this node sends SYNs, and one of the instance's tried addresses has the fingerprint. */
+static bool find_tried_address(const struct confirmer *c, const struct instance *i, uint64_t wanted, uint8_t *out)
+{
+    char text[IP_ADDRESS_TEXT_MAX];
+    if (core_syn_scheduler(c->deps.core) == NULL)
+        return false;
+    const struct address_set tried = instance_tried_addresses(i, i->spec);
+    for (*out = 0; address_set_text(&tried, *out, text) != NULL; ++*out)
+        if (syn_fingerprint(i, text) == wanted)
+            return true;
+    return false;
 }
 
 void confirm_probe(struct confirmer *c, const struct node *from, const struct proxy_request *q)
@@ -596,7 +650,12 @@ void confirm_probe(struct confirmer *c, const struct node *from, const struct pr
         }
         text = PORT_PROBE;
     }
-    if (text == NULL || !start_probe(c, i, text, (struct peer_probe){.from = from, .request = *q}))
+
+    struct peer_probe purpose = {.from = from, .request = *q};
+    purpose.is_syn = i != NULL && text == NULL && find_tried_address(c, i, q->value, &purpose.address);
+    if (purpose.is_syn)
+        text = PORT_PROBE;
+    if (text == NULL || !start_probe(c, i, text, purpose))
         send_verdict(c, from, q, CHECK_NONE);
 }
 
@@ -625,6 +684,8 @@ static void on_peer_probe_done(void *arg, uint64_t probe, const struct probe_res
     const struct instance *i = registry_find(c->registry, p->service, p->spec->id);
     if (is_for_suspicion(p) && probe_has_reached_host(result))
         status = CHECK_PASSING;
+    if (p->is_syn)
+        status = i != NULL ? syn_peer_status(c->registry, i, p->address, result) : CHECK_NONE;
     if (p->from != NULL)
         send_verdict(c, p->from, &p->request, status);
     else if (status != CHECK_NONE && i != NULL && spec_same_endpoint(i->spec, p->spec))
@@ -649,7 +710,7 @@ struct confirmer *confirmer_new(const struct shared_health_deps *deps)
     list_init(&c->confirmed);
     fair_init(&c->queue, RUNNING_MAX, c->ctx->options.seed);
     fair_init(&c->peer_slots, PEER_PROBES_MAX, c->ctx->options.seed);
-    core_set_confirmer(deps->core, (struct core_confirmer){c, intercept, on_peer_probe_done, delegate});
+    core_set_confirmer(deps->core, (struct core_confirmer){c, intercept, on_peer_probe_done, delegate, ask_about_port});
     return c;
 }
 

@@ -153,6 +153,8 @@ static bool has_local_evidence(const struct overlay *o, const struct instance *i
 {
     if (instance_n_checks(i) > 0 || instance_has_lost_address(i, i->spec))
         return true;
+    if (i->remote_owner == NULL && i->syns != 0) /* Only the owner sends SYNs. */
+        return true;
     return silent_clients_know(&o->clients, i) || is_suspected_with_owner(o, i);
 }
 

@@ -364,7 +364,7 @@ static void verify_alert(struct alert_tracker *tracker, struct alert *alert, uin
     bool is_cause_known = has_other_cause || (alert->is_recalled && alert->end_reason == NULL);
     if (i != NULL) {
         char reason[CHECKS_REASON_MAX];
-        judge_instance(tracker, &o, i, checks_reason(i->checks, reason));
+        judge_instance(tracker, &o, i, instance_health_reason(i, reason));
     } else if (is_about_instance || (is_service_gone && !is_cause_known)) {
         verify_loss(tracker, &o, alert);
         if (!is_about_instance)

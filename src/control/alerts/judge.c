@@ -465,7 +465,7 @@ static const char *outage_reason(const struct alert_group *group, const struct o
     if (failure != NULL)
         alert_describe(failure, out, REASON_MAX);
     else if (critical != NULL) /* It has no alert: it is a last resort, or in its start allowance. */
-        describe_failure(critical->spec, checks_reason(critical->checks, output), out);
+        describe_failure(critical->spec, instance_health_reason(critical, output), out);
     else if (shortage != NULL)
         alert_describe(shortage, out, REASON_MAX);
     else
@@ -623,7 +623,7 @@ static void expire_allowance(struct alert_tracker *tracker, struct allowance *a,
         update_tag_alert(tracker, &o, tag);
     if (i != NULL) {
         o.spec = i->spec;
-        judge_instance(tracker, &o, i, reason[0] != '\0' ? reason : checks_reason(i->checks, reason));
+        judge_instance(tracker, &o, i, reason[0] != '\0' ? reason : instance_health_reason(i, reason));
     }
     judge_service(tracker, &o);
 }

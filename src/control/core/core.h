@@ -54,6 +54,7 @@ struct core_deps { /* All members are borrowed and must outlive the core. */
     struct store *store;
     uint64_t first_revision; /* The value that was passed to registry_new. */
     uint64_t seed;           /* For hashes of what clients choose. */
+    bool sends_syns;         /* See control/health/syn_scheduler.h. */
 };
 
 struct core *core_new(const struct core_deps *deps, const struct core_callbacks *callbacks);
@@ -93,12 +94,14 @@ struct core_confirmer {
     void (*peer_probe_done)(void *arg, uint64_t probe, const struct probe_result *result);
     /* Carries out a task that needs another node, and returns false for any other. It gets no SUSPICION_PROBE. */
     bool (*delegate)(void *arg, const struct suspicion_task *task);
+    int (*ask_about_port)(void *arg, const struct instance *i, unsigned address, uint64_t key); /* See syn_callbacks. */
 };
 /* Installs a cluster node's callbacks. They may withhold this server's probe results until peers confirm them, and
  * receive the results of the probes that run for peers. */
 void core_set_confirmer(struct core *c, struct core_confirmer confirmer);
-/* Adds the resolved addresses of the instance to `job`, and starts the probe without the scheduler. */
-void core_start_probe(struct core *c, struct probe_job *job);
+/* Starts a probe without the scheduler. It goes to the instance's served addresses, unless job->resolved is set. */
+void core_start_probe(struct core *c, const struct probe_job *job);
+struct syn_scheduler *core_syn_scheduler(const struct core *c); /* NULL if this server sends no SYNs */
 
 /* Ends an event loop iteration: processes store updates and one batch of timers, publishes the changes, delivers the
  * replies, wakes the watchers and starts the probes that are due. */

@@ -17,6 +17,10 @@ libhealth_a_SOURCES = \
 	src/control/health/scheduler.h \
 	src/control/health/suspicion.c \
 	src/control/health/suspicion.h \
+	src/control/health/syn_judge.c \
+	src/control/health/syn_judge.h \
+	src/control/health/syn_scheduler.c \
+	src/control/health/syn_scheduler.h \
 	src/control/health/witness.c \
 	src/control/health/witness.h
 

@@ -42,7 +42,7 @@ struct probe_job {
     const struct instance_spec *spec;    /* the instance's address and port; valid until health_done */
     const char *service, *id;            /* display names; valid until health_done */
     const struct instance *instance;     /* valid until the registry next changes */
-    /* the caller sets this from registry_addresses; valid as long as `instance` */
+    /* the caller sets this from instance_served_addresses; valid only while the probe starts */
     const struct address_set *resolved;
     /* health_set_domains sets this; valid until health_done. With NULL, every host name is looked up. */
     const struct served_domains *domains;
@@ -69,6 +69,7 @@ struct health *health_new(uint32_t max_probes, uint64_t seed, uint64_t now_ms);
 void health_free(struct health *h);
 /* Sets the concurrency limit for later health_due calls. Lowering it does not cancel running probes. */
 void health_set_max_probes(struct health *h, uint32_t max_probes);
+uint32_t health_max_probes(const struct health *h);
 /* Updates the schedule for an EFFECT_CHANGE and ignores other effects. If the instance's checks or address changed, its
  * schedule restarts and the results of running probes are discarded. If it has gained a check tag, the other holders
  * are probed early. */

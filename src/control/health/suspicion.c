@@ -578,7 +578,6 @@ void suspicions_probe_done(struct suspicions *s, uint64_t probe, const struct pr
         if (w->phase == PHASE_FIRST_PROBE)
             list_move(&w->proven, &next_port(w)->link);
         w->retry_ms = 0;
-        w->client->record->host->has_answered_probe = true;
         w->client->record->host->has_shown_life = true;
         note_alive(s, w);
     } else if (result->kind == FAILURE_TIMEOUT) {

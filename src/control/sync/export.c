@@ -11,6 +11,7 @@
 
 #include "base/hash.h"
 #include "base/xalloc.h"
+#include "model/registry/addresses.h"
 
 #define SLICE 500 /* Maximum instances scanned per event loop iteration. */
 
@@ -62,6 +63,17 @@ static struct export_key *create_key(struct export *x, struct fair_share *share,
 
 /* ── instances ── */
 
+/* Returns a reference to `spec`, or to a copy without an address that has left alone. `i` may be NULL. */
+static struct instance_spec *served_spec_new(const struct instance *i, struct instance_spec *spec)
+{
+    char address[ADDRESS_TEXT_MAX];
+    struct instance_spec *copy;
+    bool has_omitted = i != NULL && !spec->has_host && syns_omitted(instance_shown_syns(i)) != 0;
+    if (has_omitted && spec_with_address(spec, instance_served_target(i, address), &copy) == 0)
+        return copy;
+    return spec_ref(spec);
+}
+
 /* Sets the desired value of a key from the spec, the service's TTL (SkyDNS only), and the instance's weight and
  * priority including overrides. Keeps a reference to `spec`, and queues the key for writing if the value has
  * changed. */
@@ -78,14 +90,14 @@ static void set_value(const struct export *x, struct export_key *k, const struct
         weight = instance_weight(i);
         priority = instance_priority(i);
     }
-    bool has_same_spec = k->spec != NULL && spec_equal_except_lease(k->spec, spec);
+    struct instance_spec *served = served_spec_new(i, spec);
+    bool has_same_spec = k->spec != NULL && spec_equal_except_lease(k->spec, served);
     bool has_same_numbers = k->ttl_s == ttl_s && k->weight == weight && k->priority == priority;
     bool shows_text = x->shows_text && spec_meta(spec, EXPORT_META_TEXT) != NULL;
     bool has_same_text = k->shows_text == shows_text;
 
-    struct instance_spec *old = k->spec;
-    k->spec = spec_ref(spec);
-    spec_unref(old);
+    spec_unref(k->spec);
+    k->spec = served;
     k->ttl_s = ttl_s;
     k->weight = weight;
     k->priority = priority;

@@ -2,6 +2,8 @@ noinst_LIBRARIES += libregistry.a
 libregistry_a_SOURCES = \
 	src/model/registry/actor.c \
 	src/model/registry/actor.h \
+	src/model/registry/addresses.c \
+	src/model/registry/addresses.h \
 	src/model/registry/backlog.h \
 	src/model/registry/change.c \
 	src/model/registry/change.h \
@@ -49,8 +51,6 @@ libregistry_a_SOURCES = \
 	src/model/registry/instance.h \
 	src/model/registry/kv.c \
 	src/model/registry/kv.h \
-	src/model/registry/lease/followers.c \
-	src/model/registry/lease/followers.h \
 	src/model/registry/lease/grace.c \
 	src/model/registry/lease/grace.h \
 	src/model/registry/lease/holder.c \
@@ -112,6 +112,8 @@ libregistry_a_SOURCES = \
 	src/model/registry/store.h \
 	src/model/registry/stored_evidence.c \
 	src/model/registry/stored_evidence.h \
+	src/model/registry/syn_results.c \
+	src/model/registry/syn_results.h \
 	src/model/registry/token/format.c \
 	src/model/registry/token/lookup.c \
 	src/model/registry/token/request.c \

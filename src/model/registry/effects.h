@@ -46,7 +46,7 @@ struct registry_change {
     /* Not reported to watchers, for example an ownership change or a change that EFFECT_GAP covers. */
     bool is_quiet;
     bool is_for_scheduler; /* Only which node probes has changed, which no client sees. */
-    bool has_new_finding;  /* The grade may have changed, even if the state has not. */
+    bool has_new_finding;  /* The grade or the served addresses may have changed, even if the state has not. */
     bool is_removed;       /* The instance is no longer registered. */
     /* The service no longer exists, and the publisher must clear service->publish. The next step frees the
      * struct, unless an ID blocked by HOLD keeps it alive for possible reuse. */

@@ -22,10 +22,9 @@ struct client_host {
     uint32_t n_instances, n_silent; /* Drained instances do not count, because their host may be off on purpose. */
     bool is_gone;   /* Its last instance left while most hosts were silent. It still counts towards that majority. */
     bool is_remote; /* It runs no server. */
-    bool has_missed_probe;   /* One of its ports has not answered this node's first probe. */
-    bool has_answered_probe; /* One has. */
-    bool has_shown_life;     /* This node has had a connection, a heartbeat or an answer to such a probe from it. */
-    char address[];          /* For the host of a server, that server's name. */
+    bool has_missed_probe; /* One of its ports has not answered this node's first probe. */
+    bool has_shown_life;   /* This node has had a connection, a heartbeat or an answer to a probe from it. */
+    char address[];        /* For the host of a server, that server's name. */
 };
 
 struct host_client {
@@ -55,12 +54,10 @@ struct last_heard {
     uint64_t replied_ms; /* The first reply, or 0. */
 };
 
-struct kept_instance { /* A follower, and an instance with a RENEW_TIMEOUT, has one even without a KEEPER. */
+struct kept_instance { /* An instance with a RENEW_TIMEOUT has one even without a KEEPER. */
     struct instance *instance;
     struct host_client *client; /* NULL if the instance has none. */
     struct list in_client;
-    struct list in_group;      /* Of a follower (lease/followers.h). */
-    enum finding host_finding; /* What a follower has learnt of its host, or what a neighbour has last said. */
     struct last_heard heard;
     struct host_claim *claim; /* To the name of its host (host_name.h), or NULL. */
     bool is_alive;            /* It counts in claim->n_alive. */

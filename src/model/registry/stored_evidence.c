@@ -4,9 +4,11 @@
 
 #include "base/array.h"
 #include "base/minmax.h"
+#include "base/text/ascii.h"
 
 #define OUTCOME_MASK   ((UINT64_C(1) << OUTCOME_BITS) - 1)
 #define OVERDUE_SUFFIX ",overdue"
+#define SYNS_PREFIX    ",syn="
 
 static const char *const outcome_names[] = {"passing", "warning",  "critical", "timeout",
                                             "error",   "no_reply", "refused",  "none"};
@@ -39,7 +41,8 @@ void stored_outcome_add(struct stored_evidence *s, size_t k, enum check_outcome 
 
 bool stored_evidence_is_new(struct stored_evidence s, struct stored_evidence old)
 {
-    bool is_same = old.is_recorded && s.outcomes == old.outcomes && s.is_overdue == old.is_overdue;
+    bool is_same =
+        old.is_recorded && s.outcomes == old.outcomes && s.is_overdue == old.is_overdue && s.syns == old.syns;
     return s.is_recorded && !is_same;
 }
 
@@ -53,7 +56,9 @@ const char *stored_evidence_format(struct stored_evidence s, char out[STORED_EVI
         end = stpcpy(end, outcome_names[rest & OUTCOME_MASK]);
     }
     if (s.is_overdue)
-        strcpy(end, OVERDUE_SUFFIX);
+        end = stpcpy(end, OVERDUE_SUFFIX);
+    if (s.syns != 0)
+        syns_format(s.syns, stpcpy(end, SYNS_PREFIX));
     return out;
 }
 
@@ -70,6 +75,16 @@ static const char *parse_outcome(const char *text, size_t k, struct stored_evide
     return NULL;
 }
 
+/* Reads what follows the outcomes. Returns false if `text` is anything else. */
+static bool parse_end(const char *text, struct stored_evidence *s)
+{
+    s->is_overdue = ascii_has_prefix(text, OVERDUE_SUFFIX);
+    if (s->is_overdue)
+        text += strlen(OVERDUE_SUFFIX);
+    s->syns = ascii_has_prefix(text, SYNS_PREFIX) ? syns_parse(text + strlen(SYNS_PREFIX)) : 0;
+    return text[0] == '\0' || s->syns != 0;
+}
+
 struct stored_evidence stored_evidence_parse(const char *text)
 {
     struct stored_evidence s = {.is_recorded = true};
@@ -77,8 +92,7 @@ struct stored_evidence stored_evidence_parse(const char *text)
         const char *rest = parse_outcome(text, k, &s);
         if (rest == NULL)
             break;
-        s.is_overdue = strcmp(rest, OVERDUE_SUFFIX) == 0;
-        if (s.is_overdue || rest[0] == '\0')
+        if (parse_end(rest, &s))
             return s;
         text = rest + 1;
     }

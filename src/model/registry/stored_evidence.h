@@ -7,6 +7,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "model/registry/syn_results.h"
+
 /* The status of a check together with its kind of failure, from the best to the worst. */
 enum check_outcome {
     CHECK_OUTCOME_PASSING,
@@ -22,11 +24,12 @@ enum check_outcome {
 #define OUTCOME_BITS 3
 #define OUTCOMES_MAX 20 /* Further checks share the last outcome, which is unknown if one of them fails. */
 
-/* It fits in a word, and is packed like the verdict that has it. If it is all zero, it is absent. */
+/* It is packed like the verdict that has it. If it is all zero, it is absent. */
 struct __attribute__((packed)) stored_evidence {
     uint64_t outcomes : OUTCOME_BITS *OUTCOMES_MAX; /* In the order of the checks. */
     bool is_overdue : 1;                            /* The verdict takes a silent client into account. */
     bool is_recorded : 1;                           /* Otherwise no store has it; see verdict_complete. */
+    uint32_t syns;                                  /* See syn_results.h. */
 };
 
 enum check_outcome stored_outcome(struct stored_evidence s, size_t k);
@@ -37,9 +40,9 @@ void stored_outcome_add(struct stored_evidence *s, size_t k, enum check_outcome 
 /* Returns whether `s` is recorded, and says anything that `old` does not. */
 bool stored_evidence_is_new(struct stored_evidence s, struct stored_evidence old);
 
-#define STORED_EVIDENCE_TEXT_SIZE ((OUTCOMES_MAX + 1) * sizeof("critical"))
-/* Writes text such as "passing,refused,overdue", which omits the passing checks at the end. Returns `out`, or NULL
- * unless is_recorded is set. */
+#define STORED_EVIDENCE_TEXT_SIZE ((OUTCOMES_MAX + 1) * sizeof("critical") + sizeof(",syn=") + SYNS_TEXT_SIZE)
+/* Writes text such as "passing,refused,overdue,syn=accepted", which omits the passing checks at the end. Returns `out`,
+ * or NULL unless is_recorded is set. A node of 4.0 takes text with the last part for absent evidence. */
 const char *stored_evidence_format(struct stored_evidence s, char out[STORED_EVIDENCE_TEXT_SIZE]);
 /* The inverse. The result is absent for NULL or invalid text, because the instance must load all the same. */
 struct stored_evidence stored_evidence_parse(const char *text);

@@ -130,6 +130,8 @@ char *check_redact(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX]);
 /* Renders the start of the redacted spec for logs, alerts and errors, with "*" for its URL's path too. */
 char *check_label(const struct check_spec *s, char out[CHECK_LABEL_MAX]);
 
+#define PORT_CHECK_KEY "rollcall-port-check" /* metadata whose value "no" turns the port check and the SYNs off */
+
 /* What the checks of an instance leave for the port check. Of several, the last in this list counts. */
 enum port_cover {
     PORT_UNCOVERED, /* It has no check. */

@@ -19,8 +19,8 @@ struct member_view {
     struct member_selection served;
 };
 
-/* Returns the member's addresses for the view's clients: those registered for their region, or else those of its host
- * name, or else its default ones. The result may be stored in `scratch`. */
+/* Returns the member's addresses for the view's clients: those registered for their region, or else the served
+ * ones of its host name or its spec. The result may be stored in `scratch`. */
 __attribute__((always_inline)) static inline const struct address_set *
 region_addresses_of(const struct member_view *view, const struct member *m, struct address_set *scratch)
 {
@@ -37,7 +37,7 @@ region_addresses_of(const struct member_view *view, const struct member *m, stru
         return scratch;
     }
 
-    if (spec->has_host && m->has_extra && m->extra->addresses != NULL)
+    if (m->has_extra && m->extra->addresses != NULL)
         return m->extra->addresses;
 
     scratch->n_v4 = spec->has_v4;

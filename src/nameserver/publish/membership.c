@@ -3,6 +3,7 @@
  * published yet. The result therefore always agrees with the states that a client reads with it. */
 #include "nameserver/publish/private.h"
 
+#include "model/registry/addresses.h"
 #include "nameserver/answer/policy.h"
 #include "nameserver/answer/region.h"
 
@@ -26,11 +27,12 @@ struct member_selection pub_served_members(const struct member_list *list, const
 }
 
 /* Returns the types of the address records that the instance's default addresses yield. */
-static unsigned address_types(const struct publisher *p, const struct instance *i)
+static unsigned address_types(const struct instance *i)
 {
     bool has_v4 = i->spec->has_v4;
     bool has_v6 = i->spec->has_v6;
-    const struct address_set *resolved = i->spec->has_host ? registry_addresses(p->registry, i) : NULL;
+    struct served_addresses room;
+    const struct address_set *resolved = instance_served_addresses(i, &room);
     if (resolved != NULL) {
         has_v4 = resolved->n_v4 > 0;
         has_v6 = resolved->n_v6 > 0;
@@ -55,7 +57,7 @@ static unsigned active_types(const struct member_view *view, uint8_t region, con
 static struct publish_membership judge(const struct publisher *p, const struct instance *i,
                                        const struct member_list *list, struct served_name name, bool has_standby)
 {
-    unsigned types = address_types(p, i);
+    unsigned types = address_types(i);
     unsigned active = types;
     const struct served_name members = pub_served_name(list, i->service);
     name.choice = members.choice;

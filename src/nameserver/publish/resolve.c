@@ -8,6 +8,7 @@
 
 #include <string.h>
 
+#include "model/registry/addresses.h"
 #include "nameserver/answer/match.h"
 #include "nameserver/answer/policy.h"
 #include "base/hash.h"
@@ -160,8 +161,11 @@ static bool search_instance(struct search *s, const struct instance *i)
         s->result->cost += NAME_COST;
         if (is_alias(s, spec->more->host, &name))
             return search_name(s, &name);
-        return add_set(s, registry_addresses(s->p->registry, i));
     }
+    struct served_addresses room;
+    const struct address_set *served = instance_served_addresses(i, &room);
+    if (spec->has_host || served != NULL)
+        return add_set(s, served);
     if (spec->has_v4)
         add_address(s, spec->v4, sizeof(spec->v4));
     if (spec->has_v6)

@@ -14,18 +14,17 @@ struct targets targets_for(const struct publisher *p, const uint8_t *client, siz
     return (struct targets){.publisher = p, .client_region = pub_region_of_client(p->regions, client, client_len)};
 }
 
-struct address_set targets_addresses_of(const struct targets *s, const struct instance *i)
+struct address_set targets_addresses_of(const struct targets *s, const struct instance *i,
+                                        struct served_addresses *room)
 {
     const struct instance_spec *d = i->spec;
     const struct region_address *regional = regions_address(s->publisher->regions, d, s->client_region);
     if (regional != NULL)
         return (struct address_set){&regional->v4, &regional->v6, .n_v4 = regional->has_v4, .n_v6 = regional->has_v6};
-    if (!d->has_host)
-        return (struct address_set){&d->v4, d->has_v6 ? &d->more->v6 : NULL, .n_v4 = d->has_v4, .n_v6 = d->has_v6};
-    const struct address_set *resolved = registry_addresses(s->publisher->registry, i);
-    if (resolved == NULL)
-        return (struct address_set){.n_v4 = 0};
-    return *resolved;
+    const struct address_set *served = instance_served_addresses(i, room);
+    if (served != NULL)
+        return *served;
+    return (struct address_set){&d->v4, d->has_v6 ? &d->more->v6 : NULL, .n_v4 = d->has_v4, .n_v6 = d->has_v6};
 }
 
 void targets_add(struct targets *s, const struct instance *i, struct ip_endpoint at, unsigned n_addresses)
@@ -110,7 +109,8 @@ void targets_share(struct targets *s, const struct pub_name *name)
 /* Adds the instance's IPv4 addresses, or else its IPv6 addresses, with the port that the name stands for. */
 static void add_instance(struct targets *s, const struct pub_name *name, const struct instance *i)
 {
-    const struct address_set set = targets_addresses_of(s, i);
+    struct served_addresses room;
+    const struct address_set set = targets_addresses_of(s, i, &room);
     bool is_v6 = set.n_v4 == 0;
     unsigned n = address_set_count_preferred(&set);
     uint16_t port = i->spec->port;

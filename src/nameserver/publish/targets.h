@@ -3,6 +3,7 @@
 #ifndef NAMESERVER_PUBLISH_TARGETS_H
 #define NAMESERVER_PUBLISH_TARGETS_H
 
+#include "model/registry/addresses.h"
 #include "nameserver/publish/publish.h"
 
 struct name_target {
@@ -31,7 +32,8 @@ void targets_collect(struct targets *s, struct publish_lookup match);
 /* ── the steps of targets_collect, for a caller that selects the addresses itself ── */
 
 /* Returns the addresses at which the client reaches the instance. */
-struct address_set targets_addresses_of(const struct targets *s, const struct instance *i);
+struct address_set targets_addresses_of(const struct targets *s, const struct instance *i,
+                                        struct served_addresses *room);
 /* Appends one of the instance's `n_addresses` addresses, which share its weight. */
 void targets_add(struct targets *s, const struct instance *i, struct ip_endpoint at, unsigned n_addresses);
 /* Sets the shares by weight and priority and, unless `name` is NULL, by that name's spillover between regions. */

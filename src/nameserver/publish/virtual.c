@@ -103,7 +103,8 @@ static bool is_usable(const struct pub_virtuals *t, const struct ip_endpoint *at
 /* Adds the instance's usable addresses, which share its weight. */
 static void add_instance(struct virtual_search *s, const struct instance *i)
 {
-    const struct address_set set = targets_addresses_of(&s->targets, i);
+    struct served_addresses room;
+    const struct address_set set = targets_addresses_of(&s->targets, i, &room);
     unsigned n = s->is_v6 ? set.n_v6 : set.n_v4;
     for (unsigned k = 0; k < n && s->n_examined < EXAMINED_MAX; k++, s->n_examined++) {
         const struct ip_endpoint at = ip_endpoint_of(s->is_v6, s->is_v6 ? set.v6[k] : set.v4[k], i->spec->port);
@@ -165,7 +166,8 @@ static void collect_demoted(const struct virtual_search *s, const struct service
     LIST_FOR_EACH (const struct instance, i, &service->ordered, link) {
         if (!i->spec->is_demoted || has_tag(i->spec, tag))
             continue;
-        const struct address_set set = targets_addresses_of(&s->targets, i);
+        struct served_addresses room;
+        const struct address_set set = targets_addresses_of(&s->targets, i, &room);
         unsigned n = s->is_v6 ? set.n_v6 : set.n_v4;
         if (n > 0 && out->n_demoted < VIRTUAL_DEMOTED_MAX)
             out->demoted[out->n_demoted++] = ip_endpoint_of(s->is_v6, s->is_v6 ? set.v6[0] : set.v4[0], i->spec->port);

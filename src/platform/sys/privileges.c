@@ -9,12 +9,14 @@
 #include <linux/capability.h>
 #include <pwd.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "base/io/file.h"
 #include "base/minmax.h"
 
 #define DEFAULT_USER "rollcall"
@@ -82,6 +84,21 @@ int privileges_drop(const char *user, struct err *e)
         return err_set(e, ERR_IO, "[server] user: root privileges could still be regained after switching to \"%s\"",
                        user);
     return 0;
+}
+
+/* Such a namespace maps its owner alone, to root, or with Podman's keep-id from the root of an outer one. LXC and
+ * Docker's userns-remap, whose networks are real, map a whole range. */
+bool privileges_are_rootless(void)
+{
+    char map[1024];
+    unsigned long inside, outside, count;
+    int len;
+    if (file_read_start("/proc/self/uid_map", 0, map, sizeof(map)) < 0)
+        return false;
+    for (const char *at = map; sscanf(at, "%lu %lu %lu%n", &inside, &outside, &count, &len) == 3; at += len)
+        if (count == 1 && (inside == 0) != (outside == 0))
+            return true;
+    return false;
 }
 
 int privileges_seal(struct err *e)

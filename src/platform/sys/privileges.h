@@ -3,6 +3,7 @@
 #ifndef PLATFORM_SYS_PRIVILEGES_H
 #define PLATFORM_SYS_PRIVILEGES_H
 
+#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 
@@ -18,6 +19,8 @@ const char *privileges_default_user(void);
 int privileges_drop(const char *user, struct err *e) MUST_CHECK;
 /* Returns the UID of `user`, or the effective UID if `user` is NULL or unknown. */
 uid_t privileges_uid(const char *user);
+/* Returns whether the process is in a user namespace that an ordinary user has made, as in a rootless container. */
+bool privileges_are_rootless(void);
 /* Sets no_new_privs, so that neither the process nor its children can gain privileges. A non-root process also drops
  * its capabilities, such as CAP_NET_BIND_SERVICE. Returns 0 or ERR_IO. */
 int privileges_seal(struct err *e) MUST_CHECK;

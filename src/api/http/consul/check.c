@@ -86,7 +86,7 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
     out->is_remote = false;
     out->status = CHECK_CRITICAL;
     bool is_doubted = instance_is_healthy(i) && instance_grade(i) == GRADE_DOUBTFUL;
-    out->output = is_doubted ? finding_rules[i->verdict.finding].text : instance_state_name(i->verdict.state);
+    out->output = is_doubted ? instance_finding_text(i) : instance_state_name(i->verdict.state);
     out->public_len = strlen(out->output);
 }
 

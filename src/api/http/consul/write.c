@@ -8,6 +8,7 @@
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
+#include "model/registry/addresses.h"
 
 /* ── response headers and indexes ── */
 
@@ -251,7 +252,7 @@ void consul_write_tags(struct json *j, const char *key, const struct instance *i
 
 char *consul_address(const struct instance *i, char out[ADDRESS_TEXT_MAX])
 {
-    return spec_target(i->spec, NULL, out);
+    return instance_served_target(i, out);
 }
 
 /* Writes one member of TaggedAddresses. Its name is `meta_key` without the prefix META_TAGGED. */

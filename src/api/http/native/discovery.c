@@ -16,6 +16,7 @@
 #include "api/http/list.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
+#include "model/registry/addresses.h"
 #include "model/spec/prometheus.h"
 
 /* ── Prometheus ── */
@@ -62,8 +63,7 @@ static void write_target(struct http_call *call, struct json *j, struct instance
     if (!select_port(call, d, &port))
         return;
 
-    spec_address(d, address);
-    address[strcspn(address, ",")] = '\0'; /* the first of "v4,v6" */
+    instance_served_target(i, address);
     snprintf(target, sizeof(target), strchr(address, ':') != NULL ? "[%s]:%u" : "%s:%u", address, port);
 
     json_open(j, NULL, '{');
@@ -135,10 +135,11 @@ static void write_endpoint(struct json *j, const struct instance *i, const char 
 }
 
 /* Writes the instance's endpoint, or one for each address of its host name, because Envoy requires IP addresses. */
-static void write_endpoints(struct json *j, const struct registry *r, const struct instance *i)
+static void write_endpoints(struct json *j, const struct instance *i)
 {
     char address[ADDRESS_TEXT_MAX];
-    const struct address_set *resolved = registry_addresses(r, i);
+    struct served_addresses room;
+    const struct address_set *resolved = instance_served_addresses(i, &room);
     if (resolved == NULL) {
         write_endpoint(j, i, spec_target(i->spec, NULL, address));
         return;
@@ -177,7 +178,7 @@ static void list_endpoint(struct http_call *call, struct json *j, struct instanc
         json_open(j, "lb_endpoints", '[');
     }
     d->is_group_open = true;
-    write_endpoints(j, call->server->deps->registry, i);
+    write_endpoints(j, i);
 }
 
 /* Closes an array and the object whose last member it is. */

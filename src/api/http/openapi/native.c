@@ -66,6 +66,7 @@ static const struct api_member instance[] = {
     {"silent_ms", "optional integer", "The time since a silent client's last renewal, if this node holds the lease."},
     {"address_lost", "optional string", "A message while the node lacks the instance's address."},
     {"resolved", "optional array of string", "The addresses of the host name."},
+    {"tried", "optional array of TriedAddress", "The addresses at which the server's SYNs have a result."},
     {"unresolved", "optional null or string", "The error of the latest lookup of the host name."},
     {"incomplete", "optional string", "The limit because of which an alias may lack addresses."},
     {"source", "null or string", "What defines the instance, such as a file or a container."},
@@ -129,6 +130,10 @@ const struct api_type api_native_types[] = {
         {"ports", "array of NamedPort", NULL},
         {"resolved", "optional array of string", NULL},
         {"unresolved incomplete", "optional null or string", NULL})},
+    {"TriedAddress", .members = API_MEMBERS(
+        {"address", "string", NULL},
+        {"result", "one of accepted refused silent unopened", NULL},
+        {"omitted", "optional string", "Why the address is not served, although another one is."})},
     {"NamedPort", .members = API_MEMBERS(
         {"name", "string", NULL},
         {"number", "uint16", NULL},

@@ -35,8 +35,11 @@ function check_line(c, i, cause) {
 function check_lines(i, explanation) {
   const has_failed = i.finding || i.checks.some((c) => c.status !== "passing" && c.status !== "none" && !c.tag) || RANKS[i.state] < RANKS.starting
   const cause = has_failed ? explanation ?? i.finding_text ?? i.cause : null
+  const omitted = i.tried?.filter((a) => a.omitted) ?? []
+  const without_checks = i.tried ? "only its port is tried" : "nothing checks this instance"
   return [...i.checks.map((c) => check_line(c, i, cause)),
-          cause ? h("p", {class: "cause"}, cause) : i.checks.length === 0 && h("p", {}, "nothing checks this instance")]
+          ...omitted.map((a) => h("p", {class: "cause"}, `${a.address} is not served: ${a.omitted}`)),
+          cause ? h("p", {class: "cause"}, cause) : i.checks.length === 0 && h("p", {}, without_checks)]
 }
 
 function lease(i, age_ms) {

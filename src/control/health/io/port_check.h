@@ -10,8 +10,7 @@
 #include "model/spec/spec.h"
 #include "platform/net/open_ports.h"
 
-#define PORT_CHECK_KEY  "rollcall-port-check" /* metadata whose value "no" turns the check off */
-#define PORT_MEMORY_DIR "open-ports"          /* in a state directory */
+#define PORT_MEMORY_DIR "open-ports" /* in a state directory */
 
 #define LOOPBACK_ADDRESS "127.0.0.1"
 

@@ -15,6 +15,13 @@ static struct probe_result failure(enum failure_kind kind, const char *summary)
     return (struct probe_result){.status = CHECK_CRITICAL, .kind = kind, .summary = summary};
 }
 
+static struct probe_result barred(const char *summary)
+{
+    struct probe_result result = failure(FAILURE_TIMEOUT, summary);
+    result.is_barred = true;
+    return result;
+}
+
 struct probe_result result_passing(const char *summary)
 {
     return (struct probe_result){.status = CHECK_PASSING, .summary = summary};
@@ -45,16 +52,17 @@ struct probe_result result_of_errno(int os_errno, const char *summary)
     case ECONNREFUSED:
         return failure(FAILURE_REFUSED, summary);
     case DIAL_REJECTED:
-        return failure(FAILURE_TIMEOUT, REJECTED_SUMMARY);
+        return barred(REJECTED_SUMMARY);
     case ETIMEDOUT:
     case EHOSTUNREACH:
     case EHOSTDOWN:
+        return failure(FAILURE_TIMEOUT, summary);
     case ENETUNREACH:
     case ENETDOWN:
     case EINVAL: /* a blackhole route */
     case EACCES: /* a prohibit route */
     case EPERM:  /* a local firewall rule */
-        return failure(FAILURE_TIMEOUT, summary);
+        return barred(summary);
     default:
         return result_error(summary);
     }

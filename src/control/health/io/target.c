@@ -45,7 +45,7 @@ static bool is_configured(const struct probe_target *t, const struct probe_job *
 static bool names_instance(const struct probe_target *t, const struct probe_job *job)
 {
     const struct address_set *served = job->resolved;
-    if (served == NULL || strcasecmp(t->host, job->spec->more->host) != 0)
+    if (served == NULL || !job->spec->has_host || strcasecmp(t->host, job->spec->more->host) != 0)
         return false;
     return served->n_v4 + served->n_v6 == 1 || own_name_matches(t->host);
 }

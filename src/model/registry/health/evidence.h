@@ -10,6 +10,8 @@ struct evidence evidence_begin(const struct instance *i, uint64_t now_ms);
 /* Adds the state `c` of check `k` of the spec `source`. */
 void evidence_add_check(struct evidence *ev, const struct instance_spec *source, size_t k, const struct check_state *c,
                         uint64_t now_ms);
+/* Adds the results of the server's SYNs, after the checks. `spec` is that of the instance, or is about to be. */
+void evidence_add_syns(struct evidence *ev, const struct instance *i, const struct instance_spec *spec);
 /* Adds what one observer has seen of the client and its address. Call it after adding the checks. A later observer
  * replaces an earlier one, as far as it knows. */
 void evidence_add_client(struct evidence *ev, struct client_observation seen);

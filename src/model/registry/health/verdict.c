@@ -133,7 +133,7 @@ static bool has_new_evidence(const struct instance *i, struct stored_evidence ev
         if (stored_outcome(evidence, k) != certain_outcome(i->stored.evidence, k) &&
             deserves_own_write(i->checks, k, now_ms))
             return true;
-    return evidence.is_overdue != i->stored.evidence.is_overdue;
+    return evidence.is_overdue != i->stored.evidence.is_overdue || evidence.syns != i->stored.evidence.syns;
 }
 
 bool verdict_needs_write(const struct entry *e, struct verdict v, uint64_t now_ms)

@@ -108,6 +108,7 @@ struct verdict entry_verdict_with(const struct entry *e, struct instance_spec *s
         (void)inherit_check(e, check_source, k, now_ms, &c);
         evidence_add_check(&ev, check_source, k, &c, now_ms);
     }
+    evidence_add_syns(&ev, &e->pub, spec);
     return verdict_build(&e->pub, spec, &ev, now_ms);
 }
 
@@ -179,6 +180,8 @@ void entry_install(struct registry *r, struct entry *e, struct instance_spec *sp
     } else {
         checks_clear(e->pub.checks);
     }
+    if (e->pub.spec == NULL || !spec_same_endpoint(e->pub.spec, spec))
+        e->pub.syns = 0;
     entry_set_spec(r, e, spec);
     (void)overdue_restart(e, now_ms);
     resolved_spec_changed(r, e, r->dead_spec);

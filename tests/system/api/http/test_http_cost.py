@@ -12,6 +12,7 @@ from waiting import wait_until
 
 pytestmark = [pytest.mark.extended, pytest.mark.no_sanitizer]
 FEW, MANY, PLAIN, WATCHERS = 10, 300, 2000, 8
+UNTRIED = ("rollcall-port-check", "no")  # The SYNs for other instances would count towards a request.
 
 
 def address(host):
@@ -24,7 +25,7 @@ def call(s, host, method, path, body=None):
 
 
 def register(s, host, name="web"):
-    call(s, host, "PUT", "agent/service/register", {"Name": name, "Port": 80, "Check": TTL})
+    call(s, host, "PUT", "agent/service/register", {"Name": name, "Port": 80, "Check": TTL, "Meta": dict([UNTRIED])})
 
 
 def cost_of_change(counted, path, n_watchers, change, wakes=True):
@@ -76,7 +77,7 @@ def test_cost_follows_the_result(server, tmp_path):
         register(s, host)
     others = s.redis().pipeline(transaction=False)  # They are cheap to add, and show a walk that does little for each.
     for k in range(PLAIN):
-        others.execute_command("REGISTER", f"other-{k // 4}", "10.1.0.1", k + 1)
+        others.execute_command("REGISTER", f"other-{k // 4}", "10.1.0.1", k + 1, "META", *UNTRIED)
     others.execute()
     ratios = {name: cost / small[name] for name, cost in costs(counted).items()}
     assert [name for name, ratio in ratios.items() if ratio > 1.5] == [], ratios

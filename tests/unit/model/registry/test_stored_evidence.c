@@ -10,8 +10,13 @@
 
 static void valid_text_is_read_back(void **state)
 {
-    static const char *const texts[] = {"passing", "passing,overdue",
-                                        "warning,critical,timeout,passing,error,no_reply,refused,none"};
+    static const char *const texts[] = {
+        "passing",
+        "passing,overdue",
+        "passing,syn=accepted",
+        "error,overdue,syn=unknown+silent@255",
+        "passing,syn=accepted+refused+silent+unopened+unopened+unopened+unopened+unopened@17",
+        "warning,critical,timeout,passing,error,no_reply,refused,none"};
     char text[STORED_EVIDENCE_TEXT_SIZE];
     for (size_t k = 0; k < ARRAY_LEN(texts); k++)
         assert_string_equal(stored_evidence_format(stored_evidence_parse(texts[k]), text), texts[k]);
@@ -21,7 +26,19 @@ static void valid_text_is_read_back(void **state)
 
 static void invalid_text_is_no_evidence(void **state)
 {
-    static const char *const texts[] = {NULL, "", ",", "error,", "err", "errors", "overdue", "error,overdue,error"};
+    static const char *const texts[] = {NULL,
+                                        "",
+                                        ",",
+                                        "error,",
+                                        "err",
+                                        "errors",
+                                        "overdue",
+                                        "error,overdue,error",
+                                        "passing,syn=",
+                                        "passing,syn=unknown",
+                                        "passing,syn=open",
+                                        "passing,syn=accepted+",
+                                        "syn=accepted"};
     char text[STORED_EVIDENCE_TEXT_SIZE];
     for (size_t k = 0; k < ARRAY_LEN(texts); k++)
         assert_null(stored_evidence_format(stored_evidence_parse(texts[k]), text));
