@@ -19,17 +19,18 @@ INTERVAL_S = 10  # between two SYNs to one address
 class PortSite(AgentSite):
     """The servers are on the first hosts. Other methods take the number of a host."""
 
-    def start_server(self, make_server, number=0, through=(), **options):
+    def start_server(self, make_server, number=0, through=(), programs=None, **options):
         with self.network[number] as host:
             self.servers.append(make_server(registry=f"{host.address}:5380", dns=f"{host.address}:53",
-                                            http=f"{host.address}:8500", options={**OPEN, **options}, through=through))
+                                            http=f"{host.address}:8500", options={**OPEN, **options}, through=through,
+                                            programs=programs))
         return self.servers[-1]
 
-    def start_cluster(self, make_server, n_nodes, **options):
-        """etcd is on host 0."""
+    def start_cluster(self, make_server, n_nodes, first_programs=None):
+        """etcd is on host 0, whose node may run the programs of another release."""
         self.etcd = self.enter_context(Etcd(hosts=[self.network[0]]))
         for number in range(n_nodes):
-            self.start_server(make_server, number, **options, **{
+            self.start_server(make_server, number, programs=first_programs if number == 0 else None, **{
                 "store.type": "etcd", "etcd.endpoints": self.etcd.endpoints, "etcd.node": f"node{number}"})
         for s in self.servers:
             wait_until(lambda: s.log().count("event=node_connected") >= n_nodes - 1)

@@ -109,6 +109,23 @@ def test_every_way_in_a_cluster_whose_owner_dies(site, server, fault):
     wait_all(site, services, WORKING, VICTIM)
 
 
+@pytest.mark.parametrize("fault", ["crash", "power"])
+def test_a_node_of_the_previous_release_follows_the_owner_and_can_take_over(site, server, previous_release, fault):
+    daemon = site.daemon(VICTIM)
+    site.start_cluster(server, 3, first_programs=previous_release)
+    for number in WORKING, VICTIM:
+        site.register("web", number, server=1)
+    site.wait_results("web", VICTIM, "accepted", server=1)
+    site.wait_serves("web", WORKING, VICTIM)
+
+    daemon.close() if fault == "crash" else site.network.cut(VICTIM)
+    site.wait_serves("web", WORKING)
+    for s in site.servers[1:]:
+        s.stop()
+    site.daemon(VICTIM) if fault == "crash" else site.network.plug(VICTIM)
+    site.wait_serves("web", WORKING, VICTIM)
+
+
 def test_the_owner_tells_the_other_nodes_without_etcd(site, server):
     daemon = site.daemon(VICTIM)
     site.start_cluster(server, 2)
