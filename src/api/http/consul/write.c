@@ -275,11 +275,13 @@ static void default_tagged_address(struct json *j, const struct instance_spec *s
         tagged_address(j, meta_key, address, spec->port);
 }
 
-/* As Consul does, lists each of the one or two IP addresses of an instance as a LAN and as a WAN address. */
-static void default_tagged_addresses(struct json *j, const struct instance_spec *spec)
+/* As Consul does, lists each of the one or two served IP addresses of an instance as a LAN and as a WAN address. */
+static void default_tagged_addresses(struct json *j, const struct instance *i)
 {
+    const struct instance_spec *spec = i->spec;
     char text[ADDRESS_TEXT_MAX];
-    const char *addresses[2] = {spec_address(spec, text)};
+    bool has_omitted = syns_omitted(instance_shown_syns(i)) != 0;
+    const char *addresses[2] = {has_omitted ? instance_served_target(i, text) : spec_address(spec, text)};
     size_t n = 1;
     char *comma = strchr(text, ',');
     if (comma != NULL) {
@@ -296,7 +298,7 @@ void consul_write_tagged_addresses(struct json *j, const char *key, const struct
 {
     json_open(j, key, '{');
     if (!i->spec->has_host)
-        default_tagged_addresses(j, i->spec);
+        default_tagged_addresses(j, i);
     for (uint16_t k = 0; k < i->spec->n_meta; k++) {
         const struct meta *m = &i->spec->more->meta[k];
         if (!ascii_has_prefix(m->key, META_TAGGED))

@@ -56,6 +56,14 @@ def test_page_and_status_agree_on_a_silent_instance_that_is_served(page):
         assert "services   1: 1 healthy\n" in page.cli("status").stdout
 
 
+def test_an_address_that_has_left_alone_is_shown_with_the_reason(page):
+    b = page.page
+    with socket.create_server(("127.0.0.1", 0)) as backend:
+        page.call("REGISTER", "web", "127.0.0.1,::1", backend.getsockname()[1], "ID", "a")
+        b.open(f"http://{page.http}/#/web")
+        b.wait(lambda: any(text.startswith("::1 is not served: its port refuses") for text in b.texts(".cause")))
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("has_hidden_changes", [False, True])
 def test_quiet_registry_stays_live(server, chromium, tmp_path, has_hidden_changes):

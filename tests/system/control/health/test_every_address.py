@@ -240,8 +240,9 @@ def test_a_dead_address_family_leaves_alone_on_every_node(site, server, dead):
         assert live in text and lost not in text
         assert f"{lost} is not served" in site.cli("explain", "web", server=number)
         assert f"omitted  {lost}" in site.cli("ls", "web", server=number)
+    assert "served only at the addresses that accept" in site.servers[0].log()
     consul = json.loads(http_request(site.servers[0], "GET", "/v1/health/service/web")[2])
-    assert consul[0]["Service"]["Address"] == live
+    assert consul[0]["Service"]["Address"] == live and lost not in json.dumps(consul[0]["Service"])
     assert f"{v4},{v6}" in site.cli("backup", "-")
 
     site.daemon(VICTIM, lost)
@@ -270,6 +271,9 @@ def test_a_host_name_keeps_its_working_address(site, server):
     daemon.close()
     wait_all(site, ["checked", "plain"], second)
     wait_until(lambda: pairs(s.call("LIST", "checked")[0])["state"] == "passing")
+    s.cli("config", "apply", s.write("shared.conf", "[service plain]\nvirtual = 198.18.0.10:80\n"))
+    targets = pairs(s.call("VIRTUAL", "plain")[0])["targets"]
+    assert [pairs(target)["address"] for target in targets] == [f"{site.address(second)}:81"]
     s.restart()
     wait_until(lambda: site.served("plain"))
     stays(lambda: site.serves("plain", second), 2)
