@@ -82,6 +82,18 @@ def fill_probe_schedule(s):
         yield
 
 
+@saturates("SYNs to unwatched addresses")
+def fill_syn_schedule(s):
+    with refusing_port() as port, socket.create_server((LOOPBACK, 0)) as own:
+        addresses = [f"127.1.{n // 250}.{n % 250 + 1}" for n in range(6000)]  # 12 s at the limit
+        assert not send_all(s, [("REGISTER", f"greedy{n // 500}", at, port) for n, at in enumerate(addresses)])
+        with connect(s, "bystander") as c:
+            assert c.call("REGISTER", "web", *own.getsockname(), "ID", "b")[0] == "b"
+            wait_until(lambda: "tried" in c.call("LIST", "web")[0], what="another token's port has been tried")
+            assert c.call("DEREGISTER", "web", "b") == 1
+        yield
+
+
 @saturates("Probe connections", through=(*NO_RAISING, "prlimit", "--nofile=512"), options={"server.workers": 1})
 def fill_probe_connections(s):
     n_instances = info(s, "probe_connections_max") + 10
