@@ -94,6 +94,8 @@ void health_set_cost(struct health *h, uint64_t probe, enum probe_cost cost);
 /* Reports that the target closed a connection that a probe with this `endpoint` had opened. The kernel does that when a
  * process dies, so the adaptive checks of the endpoint become due, at a limited rate. Ignores an unknown endpoint. */
 void health_connection_closed(struct health *h, uint64_t endpoint, uint64_t now_ms);
+/* Returns whether the latest probe of some instance's check has passed at this IP address and TCP port. */
+bool health_finds_open(const struct health *h, const char *address, uint16_t port);
 /* Returns when to call health_due next: 0 for immediately, or UINT64_MAX if nothing is scheduled. */
 uint64_t health_next_ms(const struct health *h);
 

@@ -16,7 +16,9 @@ enum syn_reply syn_reply_of(const struct probe_result *result)
         return REPLY_TO_SYN_ACCEPTED;
     if (result->kind == FAILURE_REFUSED)
         return REPLY_TO_SYN_RESET;
-    return result->kind == FAILURE_TIMEOUT && !result->is_barred ? REPLY_TO_SYN_NONE : REPLY_TO_SYN_BARRED;
+    if (result->is_rejected)
+        return REPLY_TO_SYN_REJECTED;
+    return result->kind == FAILURE_TIMEOUT && !result->is_unroutable ? REPLY_TO_SYN_NONE : REPLY_TO_SYN_BARRED;
 }
 
 /* ── what checks say ── */
@@ -36,16 +38,17 @@ static bool is_check_of_port(const struct instance *i, size_t k)
     return check->host[0] == '\0' && check_port_cover(check, "", i->spec->port) == PORT_COVERED;
 }
 
-bool syn_is_needless(const struct instance *i, unsigned address)
+bool syn_is_needless(const struct health *h, const struct instance *i, unsigned address)
 {
     unsigned omitted = syns_omitted(instance_shown_syns(i));
     bool is_first_served = address == (unsigned)__builtin_ctz(~omitted);
-    for (size_t k = 0; is_first_served && k < instance_n_checks(i); k++) {
-        const struct check_state *c = &i->checks->states[k];
-        if (is_check_of_port(i, k) && c->status == CHECK_PASSING && c->has_succeeded && c->fall == 0)
+    for (size_t k = 0; is_first_served && k < instance_n_checks(i); k++)
+        if (is_check_of_port(i, k) && check_has_just_passed(&i->checks->states[k]))
             return true;
-    }
-    return false;
+
+    char text[IP_ADDRESS_TEXT_MAX];
+    const struct address_set tried = instance_tried_addresses(i, i->spec);
+    return address_set_text(&tried, address, text) != NULL && health_finds_open(h, text, i->spec->port);
 }
 
 /* ── resets ── */
@@ -128,6 +131,9 @@ enum syn_result syn_judge(const struct registry *r, const struct instance *i, un
         return last;
     if (reply == REPLY_TO_SYN_ACCEPTED)
         return SYN_ACCEPTED;
+
+    if (reply == REPLY_TO_SYN_REJECTED) /* The firewall would hide a recovery, so a failure cannot stand. */
+        return syn_is_failure(last) ? SYN_UNKNOWN : last;
 
     if (!has_accepted && !syn_has_accepted(last))
         return reply == REPLY_TO_SYN_RESET && should_be_open(i) ? SYN_UNOPENED : SYN_UNKNOWN;

@@ -3,14 +3,15 @@
 #ifndef CONTROL_HEALTH_SYN_JUDGE_H
 #define CONTROL_HEALTH_SYN_JUDGE_H
 
-#include "model/registry/registry.h"
+#include "control/health/scheduler.h"
 
 enum syn_reply {
     REPLY_TO_SYN_NOT_SENT, /* This host lacked the resources. */
     REPLY_TO_SYN_ACCEPTED,
     REPLY_TO_SYN_RESET,
     REPLY_TO_SYN_NONE,
-    REPLY_TO_SYN_BARRED, /* by a firewall's ICMP error, a missing route, or the rules for checks */
+    REPLY_TO_SYN_REJECTED, /* by a firewall's ICMP error */
+    REPLY_TO_SYN_BARRED,   /* by a missing route, or the rules for checks */
 };
 enum syn_reply syn_reply_of(const struct probe_result *result);
 
@@ -21,7 +22,7 @@ enum syn_result syn_judge(const struct registry *r, const struct instance *i, un
 /* Returns whether a client's heartbeats speak for the host of that address, so that silence must be a firewall's. */
 bool syn_host_is_heard(const struct registry *r, const struct instance *i, unsigned address);
 /* Returns whether a check of this server is passing at that address and port, which makes a SYN needless. */
-bool syn_is_needless(const struct instance *i, unsigned address);
+bool syn_is_needless(const struct health *h, const struct instance *i, unsigned address);
 /* Returns whether the instance has no health check with another status than passing. */
 bool syn_checks_pass(const struct instance *i);
 

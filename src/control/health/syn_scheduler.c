@@ -51,7 +51,8 @@ struct destination {
     uint8_t n_awaited;   /* in STAGE_CONFIRMING, the peers that have not replied */
     uint8_t n_repeats;   /* of the present failure */
     uint8_t n_doublings; /* of the interval */
-    bool is_confirmed : 1, has_accepted : 1, has_replied : 1;
+    uint8_t n_limits;    /* times that a firewall has begun to reject SYNs that it had let in */
+    bool is_confirmed : 1, has_accepted : 1, has_replied : 1, is_let_in : 1;
 };
 
 struct user {             /* one address of one instance */
@@ -60,11 +61,12 @@ struct user {             /* one address of one instance */
     struct destination *destination;
     struct instance *instance;
     uint8_t address;
-    bool did_checks_pass;
+    bool was_ready;
 };
 
 struct syn_scheduler {
     struct registry *registry;
+    const struct health *health;
     struct syn_callbacks callbacks;
     struct map destinations, users;
     struct wheel wheel;
@@ -75,10 +77,12 @@ struct syn_scheduler {
     uint32_t n_running;
 };
 
-struct syn_scheduler *syn_scheduler_new(struct registry *registry, struct syn_callbacks callbacks, uint64_t seed)
+struct syn_scheduler *syn_scheduler_new(struct registry *registry, const struct health *health,
+                                        struct syn_callbacks callbacks, uint64_t seed)
 {
     struct syn_scheduler *s = xcalloc(1, sizeof(*s));
     s->registry = registry;
+    s->health = health;
     s->callbacks = callbacks;
     s->seed = seed;
     wheel_init(&s->wheel, 0);
@@ -151,6 +155,11 @@ static void hurry(struct syn_scheduler *s, struct destination *at, uint64_t gap_
         wait_until(s, at, due_ms);
 }
 
+static bool is_ready(const struct instance *i)
+{
+    return syn_checks_pass(i) && !instance_is_drained(i);
+}
+
 static void user_add(struct syn_scheduler *s, struct instance *i, unsigned address, uint64_t key, uint64_t now_ms)
 {
     struct destination *at = find_destination(s, key);
@@ -165,8 +174,7 @@ static void user_add(struct syn_scheduler *s, struct instance *i, unsigned addre
     }
 
     struct user *u = xmalloc(sizeof(*u));
-    *u = (struct user){
-        .destination = at, .instance = i, .address = (uint8_t)address, .did_checks_pass = syn_checks_pass(i)};
+    *u = (struct user){.destination = at, .instance = i, .address = (uint8_t)address, .was_ready = is_ready(i)};
     map_insert(&s->users, &u->node, user_key(s, i, address));
     list_push(&at->users, &u->link);
 }
@@ -178,16 +186,15 @@ static void user_free(struct syn_scheduler *s, struct user *u)
     free(u);
 }
 
-/* A check is probed more often, so it notices first that a program has returned, or that it needs another address. */
-static void follow_checks(struct syn_scheduler *s, struct user *u, unsigned n_addresses, uint64_t now_ms)
+/* A check or the end of a drain shows first that a program has returned, and a check that it needs another address. */
+static void follow_readiness(struct syn_scheduler *s, struct user *u, unsigned n_addresses, uint64_t now_ms)
 {
-    bool do_checks_pass = syn_checks_pass(u->instance);
-    if (do_checks_pass == u->did_checks_pass)
+    if (is_ready(u->instance) == u->was_ready)
         return;
-    u->did_checks_pass = do_checks_pass;
+    u->was_ready = !u->was_ready;
 
-    bool may_have_returned = do_checks_pass && syn_is_failure(result_of(u));
-    bool may_need_other_address = !do_checks_pass && n_addresses > 1;
+    bool may_have_returned = u->was_ready && syn_is_failure(result_of(u));
+    bool may_need_other_address = !syn_checks_pass(u->instance) && n_addresses > 1;
     if (may_have_returned || may_need_other_address)
         hurry(s, u->destination, REPEAT_MS, now_ms);
 }
@@ -206,7 +213,7 @@ static void update_users(struct syn_scheduler *s, struct instance *i, uint64_t n
             return;
         uint64_t key = address < n_tried ? destination_key(s, &tried, address, i->spec->port) : 0;
         if (u != NULL && u->destination->node.hash == key) {
-            follow_checks(s, u, n_tried, now_ms);
+            follow_readiness(s, u, n_tried, now_ms);
             continue;
         }
         if (u != NULL)
@@ -253,15 +260,28 @@ static struct impact impact_of(const struct syn_scheduler *s, const struct desti
     return impact;
 }
 
+/* A rate limit counts the SYNs to all its ports together with this host's real connections. Those would be locked out
+ * again and again if the interval returned to its old length. */
+static void note_rate_limit(struct destination *at, enum syn_reply reply)
+{
+    if (reply != REPLY_TO_SYN_REJECTED || !at->is_let_in)
+        return;
+    at->n_limits = MIN(at->n_limits + 1, DOUBLINGS_MAX);
+    at->is_let_in = false;
+}
+
 /* An address that may not exist costs ARP requests, and a firewall logs each SYN or counts it towards a lock-out. */
 static uint64_t next_interval_ms(struct destination *at, enum syn_reply reply, const struct impact *impact)
 {
     bool has_never_replied = reply == REPLY_TO_SYN_NONE && !at->has_replied && !impact->has_result;
-    if (reply == REPLY_TO_SYN_BARRED || has_never_replied)
-        at->n_doublings = MIN(at->n_doublings + 1, impact->failed != NULL ? OUT_DOUBLINGS_MAX : DOUBLINGS_MAX);
+    if (reply == REPLY_TO_SYN_BARRED || reply == REPLY_TO_SYN_REJECTED || has_never_replied)
+        at->n_doublings = MIN(at->n_doublings + 1, DOUBLINGS_MAX);
     else if (reply != REPLY_TO_SYN_NOT_SENT)
         at->n_doublings = 0;
-    return impact->is_new ? RESTART_MS : (uint64_t)INTERVAL_MS << at->n_doublings;
+    if (impact->is_new)
+        return RESTART_MS;
+    unsigned n_doublings = MAX(at->n_doublings, at->n_limits);
+    return (uint64_t)INTERVAL_MS << (impact->failed != NULL ? MIN(n_doublings, OUT_DOUBLINGS_MAX) : n_doublings);
 }
 
 /* Gives all users the result that follows from `reply`, and schedules the next SYN. */
@@ -303,7 +323,9 @@ void syn_scheduler_probe_done(struct syn_scheduler *s, uint64_t probe, const str
     spec_unref(at->spec);
     s->n_running--;
     s->resume_ms = MIN(s->resume_ms, now_ms);
-    at->has_replied |= reply == REPLY_TO_SYN_ACCEPTED || reply == REPLY_TO_SYN_RESET;
+    note_rate_limit(at, reply);
+    if (reply == REPLY_TO_SYN_ACCEPTED || reply == REPLY_TO_SYN_RESET)
+        at->has_replied = at->is_let_in = true;
 
     bool may_be_failure = reply == REPLY_TO_SYN_RESET || reply == REPLY_TO_SYN_NONE;
     const struct impact impact = may_be_failure ? impact_of(s, at, reply) : (struct impact){.failed = NULL};
@@ -373,7 +395,7 @@ static bool skip(struct syn_scheduler *s, struct destination *at, uint64_t now_m
         return true;
     }
     LIST_FOR_EACH (const struct user, u, &at->users, link) {
-        if (syn_is_needless(u->instance, u->address)) {
+        if (syn_is_needless(s->health, u->instance, u->address)) {
             at->sent_ms = now_ms;
             at->n_repeats = 0;
             conclude(s, at, REPLY_TO_SYN_ACCEPTED, now_ms);

@@ -22,7 +22,8 @@ struct syn_callbacks {
     int (*ask_peers)(void *arg, const struct instance *i, unsigned address, uint64_t key);
 };
 
-struct syn_scheduler *syn_scheduler_new(struct registry *registry, struct syn_callbacks callbacks, uint64_t seed);
+struct syn_scheduler *syn_scheduler_new(struct registry *registry, const struct health *health,
+                                        struct syn_callbacks callbacks, uint64_t seed);
 void syn_scheduler_free(struct syn_scheduler *s); /* Does not access instances. Accepts NULL. */
 /* Follows every EFFECT_CHANGE, because the scheduler points to instances. */
 void syn_scheduler_change(struct syn_scheduler *s, const struct registry_change *change, uint64_t now_ms);

@@ -15,13 +15,6 @@ static struct probe_result failure(enum failure_kind kind, const char *summary)
     return (struct probe_result){.status = CHECK_CRITICAL, .kind = kind, .summary = summary};
 }
 
-static struct probe_result barred(const char *summary)
-{
-    struct probe_result result = failure(FAILURE_TIMEOUT, summary);
-    result.is_barred = true;
-    return result;
-}
-
 struct probe_result result_passing(const char *summary)
 {
     return (struct probe_result){.status = CHECK_PASSING, .summary = summary};
@@ -52,7 +45,8 @@ struct probe_result result_of_errno(int os_errno, const char *summary)
     case ECONNREFUSED:
         return failure(FAILURE_REFUSED, summary);
     case DIAL_REJECTED:
-        return barred(REJECTED_SUMMARY);
+        return (struct probe_result){
+            .status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT, .summary = REJECTED_SUMMARY, .is_rejected = true};
     case ETIMEDOUT:
     case EHOSTUNREACH:
     case EHOSTDOWN:
@@ -62,7 +56,8 @@ struct probe_result result_of_errno(int os_errno, const char *summary)
     case EINVAL: /* a blackhole route */
     case EACCES: /* a prohibit route */
     case EPERM:  /* a local firewall rule */
-        return barred(summary);
+        return (struct probe_result){
+            .status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT, .summary = summary, .is_unroutable = true};
     default:
         return result_error(summary);
     }

@@ -205,6 +205,28 @@ def test_no_name_is_emptied_and_silence_moves_nothing_to_a_standby(site, server)
     assert "stopped replying" in site.cli("explain", "silent")
 
 
+def test_an_instance_that_was_stopped_during_a_drain_returns_with_its_end(site, server):
+    daemons = {port: site.daemon(VICTIM, port=port) for port in (81, 82)}
+    s = site.start_server(server)
+    services = {"restarted": 81, "stopped": 82}
+    for service, port in services.items():
+        site.register(service, VICTIM, port=port)
+    add_working_instances(site, ["restarted"])
+    site.wait_results("stopped", VICTIM, "accepted")
+    n_syns = site.count_syns(VICTIM, 81)
+    for service, port in services.items():
+        s.call("DRAIN", service, f"h{VICTIM}")
+        daemons[port].close()
+    wait_until(lambda: n_syns() >= 3)  # The next regular one is 10 s away.
+    site.wait_results("stopped", VICTIM, "refused")
+
+    site.daemon(VICTIM, port=81)
+    for service in services:
+        s.call("DRAIN", service, f"h{VICTIM}", "OFF")
+    assert site.serves("stopped", VICTIM)  # as a last resort
+    assert site.wait_serves("restarted", WORKING, VICTIM) < INTERVAL_S - 3
+
+
 # ── a dead address ──
 
 def add_ipv6(site):
@@ -337,6 +359,31 @@ def test_rejections_are_no_silence_even_without_a_client(site, server):
     stays(lambda: all(site.serves(service, WORKING, VICTIM) for service in ports), INTERVAL_S + 5)
 
 
+def test_a_program_that_returns_behind_a_rejecting_firewall_is_served(site, server):
+    daemon = site.daemon(VICTIM)
+    s = site.start_server(server)
+    site.register("web", VICTIM)
+    add_working_instances(site, ["web"])
+    daemon.close()
+    site.wait_serves("web", WORKING)
+    site.firewall(VICTIM, f"tcp dport {PORT} {FIREWALLS['reject']}")
+    site.daemon(VICTIM)
+    site.wait_serves("web", WORKING, VICTIM)
+    wait_until(lambda: not s.call("ALERTS"))
+
+
+def test_a_check_of_another_instance_stands_for_the_syns(site, server):
+    """Both together would exceed `ufw limit`, and the check would fail."""
+    site.daemon(VICTIM)
+    site.start_server(server)
+    site.register("ssh", VICTIM, "CHECK", "tcp:// interval=1m")
+    site.wait_serves("ssh", VICTIM)
+    n_syns = site.count_syns(VICTIM)
+    site.register("sftp", VICTIM)
+    site.wait_results("sftp", VICTIM, "accepted")
+    assert n_syns() == 0
+
+
 def test_a_firewall_that_hides_the_port_from_the_owner_alone_takes_nothing_away(site, server):
     ports = {"dropped": 81, "reset": 82}
     site.start_cluster(server, 2)
@@ -390,6 +437,20 @@ def test_few_syns_reach_an_address_that_never_replies_and_a_crash_stays_within_u
     wait_until(note_arrivals, 100)
     assert counts[81]() <= 2 and counts[82]() <= 2
     assert len(arrivals) >= 6 and all(sixth - first > 30 for first, sixth in zip(arrivals, arrivals[5:]))
+
+
+@pytest.mark.costly
+def test_the_interval_stays_longer_after_a_rate_limit(site, server):
+    site.daemon(VICTIM)
+    n_syns = site.count_syns(VICTIM)
+    site.start_server(server)
+    site.register("ssh", VICTIM)
+    site.wait_results("ssh", VICTIM, "accepted")
+    site.firewall(VICTIM, f"tcp dport {PORT} {FIREWALLS['reject']}")
+    wait_until(lambda: n_syns() == 2)
+    site.nft(VICTIM, "delete table inet wall")
+    wait_until(lambda: n_syns() == 3)
+    stays(lambda: n_syns() == 3, INTERVAL_S + 5)
 
 
 @pytest.mark.costly
