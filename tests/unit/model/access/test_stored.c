@@ -235,12 +235,8 @@ static struct access_tokens *configure_at_random(struct access_tokens *t, struct
         if (rng_u64(rng) % 2 == 0)
             buf_printf(&file, "n%u secret-%u %s\n", (unsigned)(rng_u64(rng) % 4), i,
                        rng_u64(rng) % 2 == 0 ? "admin" : "read=db");
-    const struct access_sources from = {"f",
-                                        buf_cstr(&file),
-                                        file.len,
-                                        rng_u64(rng) % 2 == 0 ? "secret-0" : NULL,
-                                        rng_u64(rng) % 2 == 0 ? "read=web" : NULL,
-                                        false};
+    const struct access_sources from = {"f", buf_cstr(&file), file.len, rng_u64(rng) % 2 == 0 ? "secret-0" : NULL,
+                                        rng_u64(rng) % 2 == 0 ? "read=web" : NULL};
     assert_true(file.len == 0 || access_tokens_new(&from, &configured, NULL) == 0);
     enum access_fallback fallback = rng_u64(rng) % 2 == 0 ? FALLBACK_STATUS : FALLBACK_NOTHING;
     access_tokens_configure(t, configured, fallback);

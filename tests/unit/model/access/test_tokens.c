@@ -153,11 +153,11 @@ static void errors_in_any_source_are_reported_despite_valid_others(void **state)
         struct access_sources from;
         const char *error;
     } rows[] = {
-        {{"f", "a 12345678 admin", 16, "secret", "reed=*", false}, "[access] anonymous:1: expected read=SERVICES"},
-        {{"f", "a - admin", 9, "secret", "read=*", false},
+        {{"f", "a 12345678 admin", 16, "secret", "reed=*"}, "[access] anonymous:1: expected read=SERVICES"},
+        {{"f", "a - admin", 9, "secret", "read=*"},
          "f:1: \"-\" is not a token; set the rights of clients without one in [access] anonymous"},
-        {{"f", "# none", 6, "secret", "read=*", false}, "f: the token file contains no tokens"},
-        {{"f", "a 12345678 admin\0#", 18, "secret", NULL, false},
+        {{"f", "# none", 6, "secret", "read=*"}, "f: the token file contains no tokens"},
+        {{"f", "a 12345678 admin\0#", 18, "secret", NULL},
          "f: the token file contains a NUL byte; save the file as UTF-8"},
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -172,7 +172,7 @@ static void errors_in_any_source_are_reported_despite_valid_others(void **state)
 static void set_from_all_sources_leaks_nothing(void **state)
 {
     static const char file[] = "ops rootroot admin\nci 12345678 read=* write=web,db\n";
-    const struct access_sources from = {"f", file, strlen(file), "secret", "read=web", false};
+    const struct access_sources from = {"f", file, strlen(file), "secret", "read=web"};
     long n_live = heap_live();
     struct access_tokens *t;
     assert_int_equal(access_tokens_new(&from, &t, NULL), 0);
@@ -264,7 +264,7 @@ static struct access_tokens *merged(struct access_tokens *configured)
 static void usage_belongs_to_the_name_and_survives_a_reload(void **state)
 {
     static const char file[] = "a aaaaaaaa admin\na bbbbbbbb admin\nb cccccccc admin";
-    const struct access_sources from = {"f", file, strlen(file), NULL, "read=*", false};
+    const struct access_sources from = {"f", file, strlen(file), NULL, "read=*"};
     struct access_tokens *old, *t;
     long n_live = heap_live();
     assert_int_equal(access_tokens_new(&from, &old, NULL), 0);
