@@ -31,6 +31,7 @@
 #define CONFIRM_MS        (SYN_TIMEOUT_MS + 500)
 #define DOUBLINGS_MAX     6  /* about ten minutes */
 #define OUT_DOUBLINGS_MAX 2  /* while an instance is out because of the destination */
+#define LIMITED_DOUBLINGS 4  /* at least, once a firewall has begun to reject the SYNs */
 #define SYN_GAP_MS        2  /* on average, between any two SYNs, */
 #define SYN_BURST         16 /* after this many at once */
 #define DUE_BATCH         1024
@@ -51,8 +52,7 @@ struct destination {
     uint8_t n_awaited;   /* in STAGE_CONFIRMING, the peers that have not replied */
     uint8_t n_repeats;   /* of the present failure */
     uint8_t n_doublings; /* of the interval */
-    uint8_t n_limits;    /* times that a firewall has begun to reject SYNs that it had let in */
-    bool is_confirmed : 1, has_accepted : 1, has_replied : 1, is_let_in : 1;
+    bool is_confirmed : 1, has_accepted : 1, has_replied : 1, may_be_limited : 1;
 };
 
 struct user {             /* one address of one instance */
@@ -260,16 +260,6 @@ static struct impact impact_of(const struct syn_scheduler *s, const struct desti
     return impact;
 }
 
-/* A rate limit counts the SYNs to all its ports together with this host's real connections. Those would be locked out
- * again and again if the interval returned to its old length. */
-static void note_rate_limit(struct destination *at, enum syn_reply reply)
-{
-    if (reply != REPLY_TO_SYN_REJECTED || !at->is_let_in)
-        return;
-    at->n_limits = MIN(at->n_limits + 1, DOUBLINGS_MAX);
-    at->is_let_in = false;
-}
-
 /* An address that may not exist costs ARP requests, and a firewall logs each SYN or counts it towards a lock-out. */
 static uint64_t next_interval_ms(struct destination *at, enum syn_reply reply, const struct impact *impact)
 {
@@ -280,7 +270,10 @@ static uint64_t next_interval_ms(struct destination *at, enum syn_reply reply, c
         at->n_doublings = 0;
     if (impact->is_new)
         return RESTART_MS;
-    unsigned n_doublings = MAX(at->n_doublings, at->n_limits);
+
+    /* A rate limit counts the SYNs to all its ports together with this host's checks and real connections. Those would
+     * be locked out again and again if the interval returned to its old length. */
+    unsigned n_doublings = MAX(at->n_doublings, at->may_be_limited ? LIMITED_DOUBLINGS : 0);
     return (uint64_t)INTERVAL_MS << (impact->failed != NULL ? MIN(n_doublings, OUT_DOUBLINGS_MAX) : n_doublings);
 }
 
@@ -323,9 +316,8 @@ void syn_scheduler_probe_done(struct syn_scheduler *s, uint64_t probe, const str
     spec_unref(at->spec);
     s->n_running--;
     s->resume_ms = MIN(s->resume_ms, now_ms);
-    note_rate_limit(at, reply);
-    if (reply == REPLY_TO_SYN_ACCEPTED || reply == REPLY_TO_SYN_RESET)
-        at->has_replied = at->is_let_in = true;
+    at->has_replied |= reply == REPLY_TO_SYN_ACCEPTED || reply == REPLY_TO_SYN_RESET;
+    at->may_be_limited |= reply == REPLY_TO_SYN_REJECTED && at->has_replied;
 
     bool may_be_failure = reply == REPLY_TO_SYN_RESET || reply == REPLY_TO_SYN_NONE;
     const struct impact impact = may_be_failure ? impact_of(s, at, reply) : (struct impact){.failed = NULL};

@@ -440,7 +440,7 @@ def test_few_syns_reach_an_address_that_never_replies_and_a_crash_stays_within_u
 
 
 @pytest.mark.costly
-def test_the_interval_stays_longer_after_a_rate_limit(site, server):
+def test_syns_become_rare_after_a_rate_limit(site, server):
     site.daemon(VICTIM)
     n_syns = site.count_syns(VICTIM)
     site.start_server(server)
@@ -449,8 +449,7 @@ def test_the_interval_stays_longer_after_a_rate_limit(site, server):
     site.firewall(VICTIM, f"tcp dport {PORT} {FIREWALLS['reject']}")
     wait_until(lambda: n_syns() == 2)
     site.nft(VICTIM, "delete table inet wall")
-    wait_until(lambda: n_syns() == 3)
-    stays(lambda: n_syns() == 3, INTERVAL_S + 5)
+    stays(lambda: n_syns() == 2, 2 * INTERVAL_S + 5)
 
 
 @pytest.mark.costly
