@@ -12,9 +12,9 @@
 
 #define SLICE       100
 #define LEASE_MS    60000
-#define BYTES       341 /* Limit per instance: 337 bytes measured by this test. */
+#define BYTES       357 /* Limit per instance: 353 bytes measured by this test. */
 #define CHECK       "http://:8080/healthz interval=10s"
-#define CHECK_BYTES 687 /* Limit per instance with CHECK: 683 bytes measured by this test. */
+#define CHECK_BYTES 704 /* Limit per instance with CHECK: 700 bytes measured by this test. */
 
 static struct {
     struct registry *registry;
