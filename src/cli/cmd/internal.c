@@ -5,6 +5,8 @@
  *     tcp ADDRESS PORT             succeeds if the port accepts a connection
  *     command WORD NAME...         prints the command that the user may have meant, if any
  *     option WORD NAME...          the same for a long option; the names have no dashes */
+#include <stdbool.h> /* Otherwise ldns defines bool as signed char, also for the headers below. */
+
 #include <ldns/ldns.h>
 #include <stdio.h>
 #include <stdlib.h>
