@@ -14,6 +14,8 @@ libagent_io_a_SOURCES = \
 	src/agent/io/checker.h \
 	src/agent/io/directory.c \
 	src/agent/io/directory.h \
+	src/agent/io/dual_prober.c \
+	src/agent/io/dual_prober.h \
 	src/agent/io/facts.c \
 	src/agent/io/facts.h \
 	src/agent/io/identity.c \

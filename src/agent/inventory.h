@@ -10,6 +10,7 @@
 #ifndef AGENT_INVENTORY_H
 #define AGENT_INVENTORY_H
 
+#include "agent/local.h"
 #include "agent/manifest.h"
 #include "agent/source.h"
 #include "control/health/scheduler.h"
@@ -48,6 +49,9 @@ struct inventory_probe {
 /* Returns false if no probe is due. Otherwise fills in one, which the caller must end with inventory_done. */
 bool inventory_due(struct inventory *v, uint64_t now_ms, struct inventory_probe *out);
 void inventory_done(struct inventory *v, uint64_t probe, const struct probe_result *result, uint64_t now_ms);
+/* Returns the choice of a running probe's check, which is valid until the inventory changes. Returns NULL if the check
+ * has none, or has changed since. */
+struct address_choice *inventory_address_choice(const struct inventory *v, const struct probe_job *job);
 /* Returns when to call inventory_due next, or UINT64_MAX. */
 uint64_t inventory_next_ms(const struct inventory *v);
 struct health *inventory_scheduler(const struct inventory *v); /* for what else the prober reports */

@@ -109,6 +109,7 @@ int local_new(const struct source_instance *in, struct local_instance **out, str
     i->stated.output = copy_text(&storage, in->output);
     i->stated.check_address = copy_text(&storage, in->check_address);
     copy_commands(i, in);
+    i->choices = xcalloc(in->spec->n_checks, sizeof(*i->choices));
     *out = i;
     return 0;
 }
@@ -118,6 +119,7 @@ void local_free(struct local_instance *i)
     for (size_t k = 0; k < i->stated.spec->n_checks; k++)
         free(i->commands[k]);
     free(i->commands);
+    free(i->choices);
     spec_unref(i->stated.spec);
     spec_unref(i->registered);
     spec_unref(i->probed);
@@ -142,6 +144,25 @@ size_t local_stated_index(const struct local_instance *i, size_t k)
             return stated;
         k--;
     }
+}
+
+enum port_cover local_port_cover(const struct local_instance *i)
+{
+    enum port_cover cover = spec_port_cover(i->registered);
+    if (i->probed == NULL)
+        return cover;
+    return MAX(cover, spec_port_cover(i->probed)); /* The registered checks have only their names. */
+}
+
+bool local_has_address_choice(const struct local_instance *i)
+{
+    const struct instance_spec *d = i->probed;
+    if (!d->has_v4 || !d->has_v6)
+        return false;
+
+    /* Without the servers' SYNs, a check that passed at one address would keep the dead one in DNS too. */
+    bool has_opted_out = cstr_equal(spec_meta(d, PORT_CHECK_KEY), "no");
+    return spec_may_accept_tcp(d) && !has_opted_out && local_port_cover(i) != PORT_EXEMPT;
 }
 
 /* ── deriving the specs ── */

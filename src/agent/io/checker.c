@@ -39,6 +39,12 @@ static void on_done(void *arg, uint64_t probe, const struct probe_result *result
     inventory_done(c->inventory, probe, result, now_ms);
 }
 
+static void on_prober_done(void *arg, uint64_t probe, const struct probe_result *result)
+{
+    struct checker *c = arg;
+    dual_prober_done(&c->dual_prober, probe, result);
+}
+
 static void on_closed(void *arg, uint64_t endpoint)
 {
     struct checker *c = arg;
@@ -68,7 +74,7 @@ void checker_run(struct checker *c)
     struct err e;
     for (size_t n = 0; n < PROBE_BATCH && inventory_due(c->inventory, clock_mono_ms(), &p); n++) {
         health_set_domains(inventory_scheduler(c->inventory), &p.job, &c->domains);
-        int rc = p.argv != NULL ? start_script(c, &p, &e) : prober_start(c->prober, &p.job, &e);
+        int rc = p.argv != NULL ? start_script(c, &p, &e) : dual_prober_start(&c->dual_prober, &p.job, &e);
         if (rc != 0)
             on_done(c, p.job.probe, &(struct probe_result){.status = CHECK_NONE, .summary = e.text});
     }
@@ -131,7 +137,7 @@ int checker_init(struct checker *c, struct ev_loop *loop, struct inventory *inve
                                            .guard = &c->guard,
                                            .max_idle = IDLE_CONNECTIONS_MAX,
                                            .seed = random_u64(),
-                                           .done = on_done,
+                                           .done = on_prober_done,
                                            .closed = on_closed,
                                            .cost = on_cost,
                                            .arg = c};
@@ -142,7 +148,10 @@ int checker_init(struct checker *c, struct ev_loop *loop, struct inventory *inve
     int rc = choose_script_user(c, o, e);
     if (rc != 0)
         return rc;
-    return prober_new(&options, &c->prober, e);
+    rc = prober_new(&options, &c->prober, e);
+    c->dual_prober = (struct dual_prober){
+        .inventory = inventory, .prober = c->prober, .guard = &c->guard, .done = on_done, .arg = c};
+    return rc;
 }
 
 void checker_fini(struct checker *c)
@@ -150,4 +159,5 @@ void checker_fini(struct checker *c)
     if (c->loop != NULL)
         ev_timer_stop(c->loop, &c->timer);
     prober_free(c->prober);
+    dual_prober_fini(&c->dual_prober);
 }

@@ -7,6 +7,7 @@
 #include <limits.h>
 
 #include "agent/inventory.h"
+#include "agent/io/dual_prober.h"
 #include "agent/io/options.h"
 #include "control/health/guard.h"
 #include "platform/sys/exec_table.h"
@@ -17,6 +18,7 @@ struct checker {
     struct ev_loop *loop;
     struct inventory *inventory;
     struct prober *prober;
+    struct dual_prober dual_prober;
     struct guard guard;
     ev_timer timer;
     struct program script;            /* what all scripts have in common */
