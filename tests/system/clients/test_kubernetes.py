@@ -257,6 +257,7 @@ def test_a_dual_stack_pod_is_served_only_in_the_families_that_accept(site, names
         shop.start("web app\n")
         site.wait_addresses("web", A, B6, C, C6)
         shop.wait_status("Ready addresses: 4")
+        assert len(ports(site, "web")) == 3
 
         with site.lan[1]:
             stack.enter_context(accepting(port, D6))
@@ -264,29 +265,31 @@ def test_a_dual_stack_pod_is_served_only_in_the_families_that_accept(site, names
         assert "critical" not in site.host.run("rollcall ls web")
 
 
-def test_the_ipv6_address_of_a_working_pod_leaves_and_returns(site, namespace):
+def test_either_address_of_a_working_pod_leaves_alone_and_returns(site, namespace):
     shop, port = namespace(), 7001
+    lasting, lost = {A, B6, C, C6}, {A6, B}
 
-    def serves(*addresses):
+    def serves(expected):
         found = site.addresses("web")
-        assert {A, B, B6} <= found
-        return found == {A, B, B6, *addresses}
+        assert lasting <= found
+        return found == expected
 
-    with contextlib.ExitStack() as stack:
+    def listen(stack, addresses):
         with site.lan[1]:
             site.lan[1].run("sysctl", "-w", "net.ipv6.ip_nonlocal_bind=1")
-            for address in A, B, B6:
+            for address in addresses:
                 stack.enter_context(accepting(port, address))
-            ipv6_listener = stack.enter_context(contextlib.ExitStack())
-            ipv6_listener.enter_context(accepting(port, A6))
-        shop.apply(*dual_stack_slices(port, (A, A6), (B, B6)))
-        shop.start("web app\n")
-        site.wait_addresses("web", A, A6, B, B6)
-        ipv6_listener.close()
-        wait_until(serves)
-        with site.lan[1]:
-            stack.enter_context(accepting(port, A6))
-        wait_until(lambda: serves(A6))
+
+    with contextlib.ExitStack() as stack:
+        listen(stack, lasting)
+        with contextlib.ExitStack() as crashing:
+            listen(crashing, lost)
+            shop.apply(*dual_stack_slices(port, (A, A6), (B, B6), (C, C6)))
+            shop.start("web app\n")
+            site.wait_addresses("web", *lasting, *lost)
+        wait_until(lambda: serves(lasting))
+        listen(stack, lost)
+        wait_until(lambda: serves(lasting | lost))
 
 
 def test_dual_stack_pods_stay_in_dns_and_keep_their_drains_when_they_become_one_instance(site, namespace):
