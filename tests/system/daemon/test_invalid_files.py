@@ -103,7 +103,7 @@ def test_briefly_invalid_files_raise_nothing(server, start_agent, tmp_path):
 
 @pytest.mark.parametrize("name, text", [("services.d/web.json", STRAY_COMMA), ("client.conf", "[agent]\ntypo = 1\n")])
 @pytest.mark.costly
-def test_agent_reports_an_invalid_file(server, start_agent, tmp_path, name, text):
+def test_agent_reports_an_invalid_file(lone_host, server, start_agent, tmp_path, name, text):
     s = server()
     (tmp_path / "client.conf").touch()
     agent = start_agent(s, "--address", "10.0.0.5", env={"ROLLCALL_CONFIG": str(tmp_path / "client.conf")})
