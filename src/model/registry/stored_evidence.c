@@ -41,9 +41,10 @@ void stored_outcome_add(struct stored_evidence *s, size_t k, enum check_outcome 
 
 bool stored_evidence_is_new(struct stored_evidence s, struct stored_evidence old)
 {
-    bool is_same =
-        old.is_recorded && s.outcomes == old.outcomes && s.is_overdue == old.is_overdue && s.syns == old.syns;
-    return s.is_recorded && !is_same;
+    if (!s.is_recorded)
+        return false;
+    bool has_same_checks = s.outcomes == old.outcomes && s.is_overdue == old.is_overdue;
+    return !old.is_recorded || !has_same_checks || s.syns != old.syns;
 }
 
 const char *stored_evidence_format(struct stored_evidence s, char out[STORED_EVIDENCE_TEXT_SIZE])

@@ -215,8 +215,9 @@ static void on_connected(struct dial *d)
     int code = dial_result(fd);
     if (code == 0) {
         ev_io_stop(d->loop, &d->io);
-        d->io.fd = -1; /* Ownership of the socket passes to the callback. */
-        sockopt_set(fd, IPPROTO_TCP, TCP_NODELAY, 1);
+        d->io.fd = -1;     /* Ownership of the socket passes to the callback. */
+        if (!d->is_hidden) /* A hidden connection sends nothing. */
+            sockopt_set(fd, IPPROTO_TCP, TCP_NODELAY, 1);
         finish(d, fd);
         return;
     }
