@@ -379,8 +379,7 @@ void confirm_verdict(struct confirmer *c, const struct proxy_request *q)
     if (q->value == PORT_FINGERPRINT && q->status != CHECK_NONE)
         suspicions_confirm(core_suspicions(c->deps.core), q->serial, q->status != CHECK_CRITICAL);
     struct syn_scheduler *syns = core_syn_scheduler(c->deps.core);
-    if (syns != NULL)
-        syn_scheduler_peer_done(syns, q->serial, (enum check_status)q->status, c->deps.time->now_ms);
+    syn_scheduler_peer_done(syns, q->serial, (enum check_status)q->status, c->deps.time->now_ms);
     struct confirmation *x = find_confirmation(c, q->value);
     if (x == NULL || x->serial != q->serial || x->stage != STAGE_RUNNING)
         return;
@@ -628,7 +627,7 @@ static bool start_probe(struct confirmer *c, const struct instance *i, const cha
 static bool find_tried_address(const struct confirmer *c, const struct instance *i, uint64_t wanted, uint8_t *out)
 {
     char text[IP_ADDRESS_TEXT_MAX];
-    if (core_syn_scheduler(c->deps.core) == NULL)
+    if (!core_deps(c->deps.core)->sends_syns)
         return false;
     const struct address_set tried = instance_tried_addresses(i, i->spec);
     for (*out = 0; address_set_text(&tried, *out, text) != NULL; ++*out)

@@ -54,7 +54,7 @@ struct core_deps { /* All members are borrowed and must outlive the core. */
     struct store *store;
     uint64_t first_revision; /* The value that was passed to registry_new. */
     uint64_t seed;           /* For hashes of what clients choose. */
-    bool sends_syns;         /* See control/health/syn_scheduler.h. */
+    bool sends_syns;         /* also without a client's doubt; see control/health/syn_scheduler.h */
 };
 
 struct core *core_new(const struct core_deps *deps, const struct core_callbacks *callbacks);
@@ -101,7 +101,7 @@ struct core_confirmer {
 void core_set_confirmer(struct core *c, struct core_confirmer confirmer);
 /* Starts a probe without the scheduler. It goes to the instance's served addresses, unless job->resolved is set. */
 void core_start_probe(struct core *c, const struct probe_job *job);
-struct syn_scheduler *core_syn_scheduler(const struct core *c); /* NULL if this server sends no SYNs */
+struct syn_scheduler *core_syn_scheduler(const struct core *c);
 
 /* Ends an event loop iteration: processes store updates and one batch of timers, publishes the changes, delivers the
  * replies, wakes the watchers and starts the probes that are due. */

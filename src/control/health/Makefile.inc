@@ -19,10 +19,12 @@ libhealth_a_SOURCES = \
 	src/control/health/suspicion.h \
 	src/control/health/syn_judge.c \
 	src/control/health/syn_judge.h \
+	src/control/health/syn_pace.c \
+	src/control/health/syn_pace.h \
 	src/control/health/syn_scheduler.c \
 	src/control/health/syn_scheduler.h \
-	src/control/health/witness.c \
-	src/control/health/witness.h
+	src/control/health/syn_table.c \
+	src/control/health/syn_table.h
 
 noinst_LIBRARIES += libhealth_io.a
 libhealth_io_a_SOURCES = \

@@ -38,54 +38,17 @@ static bool is_check_of_port(const struct instance *i, size_t k)
     return check->host[0] == '\0' && check_port_cover(check, "", i->spec->port) == PORT_COVERED;
 }
 
+/* The scheduler knows the checks of all instances by their target, but only at the addresses that were registered. */
 bool syn_is_needless(const struct health *h, const struct instance *i, unsigned address)
 {
-    unsigned omitted = syns_omitted(instance_shown_syns(i));
-    bool is_first_served = address == (unsigned)__builtin_ctz(~omitted);
-    for (size_t k = 0; is_first_served && k < instance_n_checks(i); k++)
+    bool is_checked_address = instance_n_checks(i) > 0 && address == instance_first_served(i);
+    for (size_t k = 0; is_checked_address && k < instance_n_checks(i); k++)
         if (is_check_of_port(i, k) && check_has_just_passed(&i->checks->states[k]))
             return true;
 
     char text[IP_ADDRESS_TEXT_MAX];
-    const struct address_set tried = instance_tried_addresses(i, i->spec);
-    return address_set_text(&tried, address, text) != NULL && health_finds_open(h, text, i->spec->port);
-}
-
-/* ── resets ── */
-
-static bool is_known_to_use_tcp(const struct instance *i)
-{
-    uint32_t syns = instance_syns(i, i->spec);
-    for (unsigned address = 0; syns != 0 && address < SYN_ADDRESSES_MAX; address++)
-        if (syn_has_accepted(syns_get(syns, address)))
-            return true;
-    for (size_t k = 0; i->has_passed && k < instance_n_check_specs(i); k++)
-        if (is_check_of_port(i, k))
-            return true;
-    return false;
-}
-
-/* An instance that has failed since counts too, or its crash would bring back one that has never started. */
-static bool service_uses_tcp(const struct service *s)
-{
-    unsigned n_seen = 0;
-    LIST_FOR_EACH (const struct instance, other, &s->ordered, link) {
-        if (is_known_to_use_tcp(other))
-            return true;
-        if (++n_seen == INSTANCE_SEARCH_MAX)
-            break;
-    }
-    return false;
-}
-
-/* Returns whether a reset counts although the port has never accepted. A client sees the listeners of its host, so if
- * it finds nothing wrong, the port uses UDP or is redirected. */
-static bool should_be_open(const struct instance *i)
-{
-    if (is_known_to_use_tcp(i))
-        return true;
-    bool is_vouched_for = spec_has_keeper(i->spec) && syn_checks_pass(i);
-    return !is_vouched_for && service_uses_tcp(i->service);
+    const struct address_set all = instance_addresses(i, i->spec);
+    return address_set_text(&all, address, text) != NULL && health_finds_open(h, text, i->spec->port);
 }
 
 /* ── silence ── */
@@ -105,7 +68,8 @@ static bool is_on_host_of_client(const struct instance *i, const struct address_
     return false;
 }
 
-bool syn_host_is_heard(const struct registry *r, const struct instance *i, unsigned address)
+/* Returns whether a client's heartbeats speak for the host of that address, so that silence must be a firewall's. */
+static bool is_host_heard(const struct registry *r, const struct instance *i, unsigned address)
 {
     char text[IP_ADDRESS_TEXT_MAX];
     const struct address_set addresses = instance_tried_addresses(i, i->spec);
@@ -123,23 +87,101 @@ bool syn_host_is_heard(const struct registry *r, const struct instance *i, unsig
     return false;
 }
 
-enum syn_result syn_judge(const struct registry *r, const struct instance *i, unsigned address, enum syn_reply reply,
-                          bool has_accepted)
+/* ── resets of a port that has never accepted ── */
+
+static bool is_known_to_use_tcp(const struct instance *i)
 {
-    enum syn_result last = syns_get(instance_syns(i, i->spec), address);
-    if (reply == REPLY_TO_SYN_NOT_SENT)
-        return last;
-    if (reply == REPLY_TO_SYN_ACCEPTED)
-        return SYN_ACCEPTED;
+    if (i->has_accepted_syn)
+        return true;
+    uint32_t syns = instance_syns(i, i->spec);
+    for (unsigned address = 0; syns != 0 && address < SYN_ADDRESSES_MAX; address++)
+        if (syn_has_accepted(syns_get(syns, address)))
+            return true;
+    for (size_t k = 0; i->has_passed && k < instance_n_check_specs(i); k++)
+        if (is_check_of_port(i, k))
+            return true;
+    return false;
+}
 
-    if (reply == REPLY_TO_SYN_REJECTED) /* The firewall would hide a recovery, so a failure cannot stand. */
-        return syn_is_failure(last) ? SYN_UNKNOWN : last;
+/* What the instances of a service show about its protocol. */
+struct tcp_use {
+    bool is_known;
+    bool has_watched_port;      /* A port check, which also passes for UDP, keeps the SYNs away from an instance. */
+    struct instance *reference; /* the first of those that is up, or NULL */
+};
 
-    if (!has_accepted && !syn_has_accepted(last))
-        return reply == REPLY_TO_SYN_RESET && should_be_open(i) ? SYN_UNOPENED : SYN_UNKNOWN;
+/* An instance that has failed since counts too, or its crash would bring back one that has never started. */
+static struct tcp_use find_tcp_use(const struct service *s)
+{
+    struct tcp_use use = {.is_known = false};
+    unsigned n_seen = 0;
+    LIST_FOR_EACH (struct instance, other, &s->ordered, link) {
+        use.is_known = is_known_to_use_tcp(other);
+        if (use.is_known || ++n_seen == INSTANCE_SEARCH_MAX)
+            break;
+        if (use.reference != NULL || !spec_has_check_of_port(other->spec) || !spec_may_accept_tcp(other->spec))
+            continue;
+        use.has_watched_port = true;
+        if (instance_grade(other) == GRADE_UP)
+            use.reference = other;
+    }
+    return use;
+}
+
+static struct syn_verdict judge_unopened(const struct instance *i, enum syn_result last, struct syn_history history)
+{
+    if (is_known_to_use_tcp(i))
+        return (struct syn_verdict){.result = SYN_UNOPENED};
+
+    /* Other hosts may reach the program through a redirect, so its checks have the last word. */
+    bool may_be_redirected = history.skips_prerouting && instance_n_checks(i) > 0 && syn_checks_pass(i);
+    if (may_be_redirected)
+        return (struct syn_verdict){.result = SYN_UNKNOWN};
+
+    const struct tcp_use use = find_tcp_use(i->service);
+    bool was_known = last == SYN_UNOPENED && use.has_watched_port; /* The reply of a reference is not stored. */
+    if (use.is_known || was_known)
+        return (struct syn_verdict){.result = SYN_UNOPENED};
+    return (struct syn_verdict){.result = SYN_UNKNOWN, .reference = use.reference};
+}
+
+/* ── verdicts ── */
+
+static enum syn_result judge_loss(const struct registry *r, const struct instance *i, unsigned address,
+                                  enum syn_reply reply, enum syn_result last)
+{
     if (reply == REPLY_TO_SYN_RESET)
         return SYN_REFUSED;
     if (reply == REPLY_TO_SYN_BARRED || last == SYN_REFUSED) /* Neither withdraws what is known. */
         return last;
-    return syn_host_is_heard(r, i, address) ? SYN_ACCEPTED : SYN_SILENT;
+    return is_host_heard(r, i, address) ? SYN_ACCEPTED : SYN_SILENT;
+}
+
+struct syn_verdict syn_judge(const struct registry *r, const struct instance *i, unsigned address, enum syn_reply reply,
+                             struct syn_history history)
+{
+    enum syn_result last = syns_get(instance_syns(i, i->spec), address);
+    if (reply == REPLY_TO_SYN_NOT_SENT)
+        return (struct syn_verdict){.result = last};
+    if (reply == REPLY_TO_SYN_ACCEPTED)
+        return (struct syn_verdict){.result = SYN_ACCEPTED};
+    if (reply == REPLY_TO_SYN_REJECTED) /* The firewall would hide a recovery, so a failure cannot stand. */
+        return (struct syn_verdict){.result = syn_is_failure(last) ? SYN_UNKNOWN : last};
+
+    if (history.has_accepted || syn_has_accepted(last))
+        return (struct syn_verdict){.result = judge_loss(r, i, address, reply, last)};
+    if (reply == REPLY_TO_SYN_RESET)
+        return judge_unopened(i, last, history);
+    return (struct syn_verdict){.result = SYN_UNKNOWN};
+}
+
+enum check_status syn_peer_status(const struct registry *r, const struct instance *i, unsigned address,
+                                  const struct probe_result *result)
+{
+    enum syn_reply reply = syn_reply_of(result);
+    if (reply == REPLY_TO_SYN_ACCEPTED)
+        return CHECK_PASSING;
+    if (reply == REPLY_TO_SYN_NONE)
+        return is_host_heard(r, i, address) ? CHECK_WARNING : CHECK_CRITICAL;
+    return reply == REPLY_TO_SYN_RESET ? CHECK_CRITICAL : CHECK_NONE;
 }

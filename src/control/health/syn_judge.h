@@ -15,12 +15,23 @@ enum syn_reply {
 };
 enum syn_reply syn_reply_of(const struct probe_result *result);
 
-/* Returns the result that follows for one of the instance's tried addresses. `has_accepted` says that the same address
- * and port have accepted a SYN, perhaps for another instance. */
-enum syn_result syn_judge(const struct registry *r, const struct instance *i, unsigned address, enum syn_reply reply,
-                          bool has_accepted);
-/* Returns whether a client's heartbeats speak for the host of that address, so that silence must be a firewall's. */
-bool syn_host_is_heard(const struct registry *r, const struct instance *i, unsigned address);
+struct syn_verdict {
+    enum syn_result result;
+    struct instance *reference; /* If not NULL, a reset will count once this instance has accepted a SYN. */
+};
+/* What the SYNs have shown about an address and port, perhaps for another instance. */
+struct syn_history {
+    bool has_accepted;
+    bool skips_prerouting; /* See struct probe_result. */
+};
+/* Judges a reply for one of the instance's tried addresses. */
+struct syn_verdict syn_judge(const struct registry *r, const struct instance *i, unsigned address, enum syn_reply reply,
+                             struct syn_history history);
+/* Returns what a peer replies after its own SYN: CHECK_PASSING if the port accepts, CHECK_CRITICAL if it fails,
+ * CHECK_WARNING if it is silent although heartbeats speak for its host, and CHECK_NONE if the reply says nothing. */
+enum check_status syn_peer_status(const struct registry *r, const struct instance *i, unsigned address,
+                                  const struct probe_result *result);
+
 /* Returns whether a check of this server is passing at that address and port, which makes a SYN needless. */
 bool syn_is_needless(const struct health *h, const struct instance *i, unsigned address);
 /* Returns whether the instance has no health check with another status than passing. */

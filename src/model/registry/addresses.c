@@ -2,17 +2,11 @@
 
 #include <string.h>
 
-#include "base/hash.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
 #include "model/registry/entry.h"
 
 static const struct address_set no_addresses = {.n_v4 = 0};
-
-static unsigned count_addresses(const struct address_set *set)
-{
-    return (unsigned)set->n_v4 + set->n_v6;
-}
 
 struct address_set address_set_at(const struct address_set *set, unsigned address)
 {
@@ -26,7 +20,7 @@ static const struct address_set *resolved_addresses(const struct instance *i)
     return registry_addresses(const_service_entry_of(i->service)->registry, i);
 }
 
-static struct address_set all_addresses(const struct instance *i, const struct instance_spec *spec)
+struct address_set instance_addresses(const struct instance *i, const struct instance_spec *spec)
 {
     if (spec->has_host)
         return resolved_addresses(i) != NULL ? *resolved_addresses(i) : no_addresses;
@@ -70,11 +64,11 @@ struct address_set instance_tried_addresses(const struct instance *i, const stru
     if (is_exempt(spec))
         return no_addresses;
 
-    const struct address_set all = all_addresses(i, spec);
+    const struct address_set all = instance_addresses(i, spec);
     enum port_cover cover = cover_of(i, spec);
-    bool is_watched = cover == PORT_EXEMPT || (cover == PORT_COVERED && count_addresses(&all) == 1);
+    bool is_watched = cover == PORT_EXEMPT || (cover == PORT_COVERED && address_set_count(&all) == 1);
     bool is_alias = all.is_service; /* Its addresses are tried as those of their own instances. */
-    if (is_watched || is_alias || count_addresses(&all) > SYN_ADDRESSES_MAX)
+    if (is_watched || is_alias || address_set_count(&all) > SYN_ADDRESSES_MAX)
         return no_addresses;
     return all;
 }
@@ -83,10 +77,7 @@ struct address_set instance_tried_addresses(const struct instance *i, const stru
 
 static uint8_t hash_of(const struct instance_spec *spec, const struct address_set *set)
 {
-    if (!spec->has_host)
-        return 0;
-    uint64_t hash = hash_bytes(set->v4, set->n_v4 * sizeof(set->v4[0]), 0);
-    return (uint8_t)hash_bytes(set->v6, set->n_v6 * sizeof(set->v6[0]), hash);
+    return spec->has_host ? (uint8_t)address_set_hash(set, 0) : 0;
 }
 
 /* Returns `syns`, or 0 if they are those of other addresses. */
@@ -97,7 +88,7 @@ static uint32_t applicable(const struct instance *i, const struct instance_spec 
     if (i->is_unresolved && !is_exempt(spec)) /* After a restart, the name will most likely have the same ones. */
         return syns;
     const struct address_set tried = instance_tried_addresses(i, spec);
-    unsigned n_tried = count_addresses(&tried);
+    unsigned n_tried = address_set_count(&tried);
     bool is_for_these = n_tried > 0 && syns >> SYN_HASH_SHIFT == hash_of(spec, &tried);
     unsigned with_result = ~syns_with(syns, SYN_UNKNOWN) & ((1U << SYN_ADDRESSES_MAX) - 1);
     return is_for_these && with_result >> n_tried == 0 ? syns : 0;
@@ -131,10 +122,10 @@ const struct address_set *instance_served_addresses(const struct instance *i, st
     if (omitted == 0 || instance_shown_syns(i) == 0)
         return resolved_addresses(i);
 
-    const struct address_set all = all_addresses(i, i->spec);
+    const struct address_set all = instance_addresses(i, i->spec);
     struct address_set *set = &room->set;
     *set = (struct address_set){.v4 = (const void *)room->v4, .v6 = (const void *)room->v6, .ttl_max_s = all.ttl_max_s};
-    for (unsigned k = 0; k < count_addresses(&all); k++) {
+    for (unsigned k = 0; k < address_set_count(&all); k++) {
         if ((omitted & 1U << k) != 0)
             continue;
         if (k < all.n_v4)
@@ -143,6 +134,11 @@ const struct address_set *instance_served_addresses(const struct instance *i, st
             memcpy(room->v6[set->n_v6++], all.v6[k - all.n_v4], sizeof(all.v6[0]));
     }
     return set;
+}
+
+unsigned instance_first_served(const struct instance *i)
+{
+    return (unsigned)__builtin_ctz(~syns_omitted(instance_shown_syns(i)));
 }
 
 char *instance_served_target(const struct instance *i, char out[ADDRESS_TEXT_MAX])

@@ -5,8 +5,10 @@
 
 #include "model/registry/instance.h"
 
-/* Returns the addresses that get SYNs if the instance has `spec`, which is its own or one for the same endpoint. There
- * are none if it is exempt, or if a check or its client watches its only address. */
+/* Returns all addresses that the instance has with `spec`, which is its own or one for the same endpoint. */
+struct address_set instance_addresses(const struct instance *i, const struct instance_spec *spec);
+/* Returns the same if they get SYNs. There are none if the instance is exempt, or if a check or its client watches its
+ * only address. */
 struct address_set instance_tried_addresses(const struct instance *i, const struct instance_spec *spec);
 /* Returns whether a check or the client watches the port, and so decides whether the whole instance has failed. */
 bool instance_port_is_watched(const struct instance *i, const struct instance_spec *spec);
@@ -25,6 +27,8 @@ struct served_addresses { /* room for the result of the next function */
 /* Like registry_addresses, but without those that have left alone. Returns NULL if the spec's addresses apply, or if
  * the host name has none. The result may point into `room`, and then has no reference count. */
 const struct address_set *instance_served_addresses(const struct instance *i, struct served_addresses *room);
+/* Returns the index in instance_addresses of the first that is served, which the server's checks use. */
+unsigned instance_first_served(const struct instance *i);
 /* Writes the first served address, or the instance's host name. Returns `out`. */
 char *instance_served_target(const struct instance *i, char out[ADDRESS_TEXT_MAX]);
 

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/hash.h"
 #include "base/text/ascii.h"
 #include "base/text/number.h"
 #include "base/xalloc.h"
@@ -238,6 +239,12 @@ bool address_set_is_equal(const struct address_set *a, const struct address_set 
     if (memcmp(a->v4, b->v4, a->n_v4 * sizeof(a->v4[0])) != 0)
         return false;
     return memcmp(a->v6, b->v6, a->n_v6 * sizeof(a->v6[0])) == 0;
+}
+
+uint64_t address_set_hash(const struct address_set *set, uint64_t seed)
+{
+    uint64_t hash = hash_bytes(set->v4, set->n_v4 * sizeof(set->v4[0]), seed);
+    return hash_bytes(set->v6, set->n_v6 * sizeof(set->v6[0]), hash);
 }
 
 char *address_set_text(const struct address_set *set, unsigned i, char out[IP_ADDRESS_TEXT_MAX])

@@ -72,6 +72,12 @@ void address_set_unref(struct address_set *set);              /* Accepts NULL. *
 bool address_set_is_equal(const struct address_set *a, const struct address_set *b);
 /* Formats the i-th address, counting IPv4 addresses first. Returns `out`, or NULL if `i` is out of range. */
 char *address_set_text(const struct address_set *set, unsigned i, char out[IP_ADDRESS_TEXT_MAX]);
+uint64_t address_set_hash(const struct address_set *set, uint64_t seed);
+
+static inline unsigned address_set_count(const struct address_set *set)
+{
+    return (unsigned)set->n_v4 + set->n_v6;
+}
 
 /* Returns the number of IPv4 addresses, or of IPv6 addresses if there are none. They come first in address_set_text. */
 static inline unsigned address_set_count_preferred(const struct address_set *set)

@@ -4,6 +4,7 @@ import json
 import re
 import socket
 import time
+from pathlib import Path
 
 from agent_site import AgentSite, served
 from etcd_server import Etcd
@@ -44,6 +45,10 @@ class PortSite(AgentSite):
         with self.network[number]:
             return self.enter_context(socket.create_server((address, port), family=family, backlog=4096))
 
+    def udp_daemon(self, number, port):
+        with self.network[number]:
+            self.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(("", port))
+
     def register(self, service, number, *options, port=PORT, server=0):
         self.servers[server].call("REGISTER", service, self.address(number), port, "ID", f"h{number}", "TTL", 0,
                                   *options)
@@ -59,12 +64,29 @@ class PortSite(AgentSite):
     def firewall(self, number, rule):
         self.nft(number, f"table inet wall {{ chain input {{ type filter hook input priority 0; {rule}; }}; }}")
 
-    def count_syns(self, number, port=PORT):
+    def limit_like_ufw(self, number, ports):
+        """Adds the rules of `ufw limit PORT/tcp`. Returns a function that counts the rejected connections."""
+        iptables = Tool("iptables-nft")
+        if "LD_LIBRARY_PATH" in iptables.env:
+            directories = (Path(path, "xtables") for path in iptables.env["LD_LIBRARY_PATH"].split(":"))
+            iptables.env["XTABLES_LIBDIR"] = ":".join(map(str, directories))
+
+        def run(arguments):
+            with self.network[number]:
+                return iptables.accepts(*arguments.split())
+        for port in ports:
+            rule = f"-A INPUT -p tcp --dport {port} -m conntrack --ctstate NEW -m recent"
+            run(f"{rule} --set")
+            run(f"{rule} --update --seconds 30 --hitcount 6 -j REJECT")
+        return lambda: sum(map(int, re.findall(r"-c (\d+) \d+ -j REJECT", run("-S INPUT -v"))))
+
+    def count_syns(self, number, port=PORT, source=None):
         """Returns a function that counts the SYNs which have arrived since, before any firewall. `port`
         may be a range."""
         table = f"count{port}"
+        sender = "" if source is None else f"ip saddr {self.address(source)}"
         self.nft(number, f"table inet {table} {{ chain input {{ type filter hook input priority -10; "
-                         f"tcp dport {port} tcp flags syn counter; }}; }}")
+                         f"{sender} tcp dport {port} tcp flags syn counter; }}; }}")
 
         def count():
             listing = self.network[number].run(Tool("nft").program, "list", "table", "inet", table)

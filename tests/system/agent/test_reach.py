@@ -319,8 +319,9 @@ def test_other_listeners_are_served_beside_a_check(site, server):
     site.agent(host.address, *({**d, "check": script(0)} for d in definitions))
 
     def all_pass():
-        return all([(i["state"], len(i["checks"])) for i in listed(s, d["name"])] == [("passing", 1)]
-                   for d in definitions)
+        """The port check tells the server that the undeclared UDP port needs no SYNs."""
+        return all([(i["state"], len(i["checks"])) for i in listed(s, d["name"])]
+                   == [("passing", 2 if d["name"] == "udp" else 1)] for d in definitions)
 
     wait_until(all_pass)
     stays(all_pass, JUDGED_S)

@@ -345,7 +345,9 @@ enum port_event port_check_probe(struct port_check *p, struct port_scan *scan, u
 
 const char *port_check_form(const struct port_check *p)
 {
-    if (!check_has_results(&p->state) || (has_other_checks(p) && p->state.status == CHECK_PASSING))
+    bool would_reset_syns = p->listener == LISTENER_UDP && !p->is_udp && p->cover == PORT_NEARBY;
+    bool is_needless = has_other_checks(p) && p->state.status == CHECK_PASSING && !would_reset_syns;
+    if (!check_has_results(&p->state) || is_needless)
         return NULL;
     return p->state.status == CHECK_CRITICAL ? CHECK_OF_PORT : CHECK_OF_OPEN_PORT;
 }

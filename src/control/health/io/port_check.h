@@ -1,7 +1,7 @@
 /* Checks that a local instance listens at the address and port that DNS gives. A lease client or a standalone server
  * runs this check for the instances of its own host. The port passes while the kernel lists a listener for it, and
  * nothing is sent to that. A refused connection is a warning, which the server puts to the test
- * (control/health/witness.h). Only for an instance without other checks whose port has lost its listener, it is a
+ * (control/health/syn_table.h). Only for an instance without other checks whose port has lost its listener, it is a
  * failure, like that of an adaptive TCP check. See "The port check" in docs/design/registry.md. */
 #ifndef CONTROL_HEALTH_IO_PORT_CHECK_H
 #define CONTROL_HEALTH_IO_PORT_CHECK_H
@@ -78,7 +78,7 @@ enum port_event port_check_probe(struct port_check *p, struct port_scan *scan, u
  * resets it, FAILURE_NONE if it succeeds, and otherwise FAILURE_TIMEOUT. */
 enum failure_kind port_check_connect(const struct port_check *p, int timeout_ms);
 /* Returns the form of CHECK_OF_PORT that the instance should be registered with, or NULL. Beside other checks, it has
- * that only while the port refuses, so that a working instance stays as its definition has it. */
+ * that only while the port refuses or uses UDP without saying so. Any other instance stays as its definition has it. */
 const char *port_check_form(const struct port_check *p);
 /* The same before the first probe, without blocking. The instance's saved health can then continue. */
 const char *port_check_expected_form(const struct port_check *p, struct port_scan *scan);

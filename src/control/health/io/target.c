@@ -134,6 +134,12 @@ bool target_needs_lookup(const struct probe_target *t, const char *host)
     return !parse_address(target_address(t, host), &a);
 }
 
+bool target_is_own_external(const struct probe_target *t)
+{
+    const char *address = target_address(t, t->host);
+    return is_own(t, address) && !host_is_loopback(address);
+}
+
 void target_annotate(const struct probe_target *t, struct probe_result *result, char buffer[CHECK_OUTPUT_MAX])
 {
     result->has_missed = t->misses_instance;

@@ -42,6 +42,8 @@ void target_redirected(struct probe_target *t, const char *address);
 const char *target_address(const struct probe_target *t, const char *host);
 /* Returns whether connecting to `host` needs a name lookup. */
 bool target_needs_lookup(const struct probe_target *t, const char *host);
+/* Returns whether the target is an address of this host that other hosts can reach, perhaps through a redirect. */
+bool target_is_own_external(const struct probe_target *t);
 /* If the check's host was replaced, or is not the instance's, adds a note to the result's summary, which then
  * points to `buffer`. */
 void target_annotate(const struct probe_target *t, struct probe_result *result, char buffer[CHECK_OUTPUT_MAX]);

@@ -138,22 +138,58 @@ def test_the_owner_tells_the_other_nodes_without_etcd(site, server):
     site.wait_serves("web", WORKING, VICTIM)
 
 
+def scripted(service, port, script="exit 0"):
+    return {"name": service, "port": port, "check": {"args": ["sh", "-c", script], "interval": "1s"}}
+
+
 def test_a_daemon_that_has_never_started_is_left_out_beside_one_that_accepts(site, server):
     site.start_server(server)
-    for service in "plain", "scripted":
+    scripts = {"scripted": "exit 1", "approved": "exit 0"}
+    for service in "plain", *scripts:
         site.register(service, WORKING)
         site.wait_results(service, WORKING, "accepted")
     site.register("plain", VICTIM)
-    site.agent(site.address(VICTIM), {"name": "scripted", "port": PORT,
-                                      "check": {"args": ["sh", "-c", "exit 1"], "interval": "1s"}})
-    site.wait_results("scripted", VICTIM, "unopened")
-    wait_all(site, ["plain", "scripted"], WORKING)
+    site.agent(site.address(VICTIM), *(scripted(service, PORT, script) for service, script in scripts.items()))
+    for service in scripts:
+        site.wait_results(service, VICTIM, "unopened")
+    wait_all(site, ["plain", *scripts], WORKING)
     assert "rollcall-port-check=no" in site.cli("explain", "plain")
 
     site.servers[0].call("DEREGISTER", "plain", f"h{WORKING}")  # The service may use UDP after all.
     wait_until(lambda: site.instance("plain", VICTIM)["state"] == "passing")
     site.daemon(VICTIM)
     site.wait_serves("scripted", WORKING, VICTIM)
+
+
+@pytest.mark.parametrize("n_nodes", [1, 2])
+def test_a_port_that_a_client_watches_counts_as_another_address_unless_it_uses_udp(site, server, n_nodes):
+    """In the cluster, another node owns the client's instances."""
+    site.udp_daemon(WORKING, 514)
+    n_syns = site.count_syns(WORKING)
+    site.start_cluster(server, 2) if n_nodes > 1 else site.start_server(server, **SQLITE)
+    site.agent(site.address(WORKING), {"name": "web", "port": PORT}, {"name": "syslog", "port": 514},
+               servers=site.servers[-1:])
+    for service in "web", "syslog":
+        wait_until(lambda: site.instance(service, WORKING).get("checks"))
+
+    site.register("syslog", VICTIM, port=514)
+    site.register("web", VICTIM)
+    site.wait_serves("web", WORKING)
+    assert n_syns() <= n_nodes + 1  # Each node also tries the port of a new client once.
+    site.servers[0].restart()
+    wait_until(lambda: site.served("web"))
+    stays(lambda: site.serves("web", WORKING) and site.serves("syslog", WORKING, VICTIM), 3)
+
+
+def test_a_check_of_another_hosts_loopback_does_not_speak_for_the_servers(site, server):
+    s = site.start_server(server)
+    site.daemon(0, "127.0.0.2")
+    site.consul(WORKING, "agent/service/register",
+                {"Name": "remote", "Port": PORT, "Check": {"TCP": f"127.0.0.1:{PORT}", "Interval": "1s"}})
+    site.wait_serves("remote", WORKING)
+    for address in "127.0.0.2", "127.0.0.1":
+        s.cli("-s", f"unix:{s.unix_path}", "register", "local", address, PORT, "--ttl", 0)
+    wait_until(lambda: site.served("local") == ["127.0.0.2"])
 
 
 @pytest.mark.parametrize("restart", ["restart", "replace"])
@@ -308,6 +344,7 @@ FIREWALLS = {
     "reject": "reject with icmp port-unreachable",
     "prohibited": "reject with icmp admin-prohibited",
 }
+REDIRECT = "table ip nat { chain in { type nat hook prerouting priority -100; tcp dport 90 redirect to 8080; }; }"
 
 
 def test_working_instances_stay_without_an_alert(site, server):
@@ -321,11 +358,10 @@ def test_working_instances_stay_without_an_alert(site, server):
         return "; ".join(f"tcp dport {ports[name]} {FIREWALLS.get(name.removeprefix('later-'), 'drop')}"
                          for name in names)
     site.firewall(VICTIM, rules(*FIREWALLS))
-    site.nft(VICTIM, "table ip nat { chain in { type nat hook prerouting priority -100; tcp dport 90 redirect to 8080;"
-                     " }; }")
+    site.nft(VICTIM, REDIRECT)
     site.daemon(VICTIM, port=8080)
 
-    beside_tcp = [*ports, "opted-out", "declared", "no-route", "redirected"]
+    beside_tcp = [*ports, "opted-out", "declared", "no-route", "redirected", "udp-with-client"]
     for service in beside_tcp:
         site.register(service, WORKING)
     for service, port in ports.items():
@@ -335,15 +371,24 @@ def test_working_instances_stay_without_an_alert(site, server):
     site.register("no-route", VICTIM, port=0)
     s.call("REGISTER", "no-route", "2001:db8::1", PORT, "TTL", 0)
     site.keep(site.address(VICTIM), "redirected", 90)
+    site.udp_daemon(VICTIM, 515)
+    site.agent(site.address(VICTIM), scripted("udp-with-client", 515))
+    site.nft(0, REDIRECT)
+    site.daemon(0, port=8080)
+    site.agent(site.address(0), scripted("redirected-here", 90))
+    site.register("redirected-here", WORKING)
     for number in WORKING, VICTIM:
         site.register("undeclared-udp", number, port=514)
 
     for service in "later-reject", "later-prohibited", "heard":
         site.wait_results(service, VICTIM, "accepted")
     site.wait_serves("redirected", WORKING, VICTIM)
+    wait_until(lambda: len(site.instance("udp-with-client", VICTIM).get("checks", ())) == 2)
+    site.wait_serves("udp-with-client", WORKING, VICTIM)
     site.firewall(VICTIM, rules("later-reject", "later-prohibited", "heard"))
     services = [*beside_tcp, "undeclared-udp"]
     stays(lambda: all(site.serves(service, WORKING, VICTIM) for service in services), INTERVAL_S + 6)
+    assert site.serves("redirected-here", 0, WORKING)
     assert s.query_records(s.name("no-route"), "AAAA") == ["2001:db8::1"]
     assert not any(alerts(s, service) for service in services)
 
@@ -419,6 +464,16 @@ def test_a_rootless_server_sends_none(site, server):
 
 # ── how many SYNs ──
 
+def test_instances_whose_client_doubts_the_same_port_share_the_syn(site, server):
+    site.start_server(server)
+    from_server = site.count_syns(VICTIM, source=0)
+    services = [f"web{n}" for n in range(8)]
+    site.agent(site.address(VICTIM), *({"name": service, "port": PORT} for service in services))
+    wait_until(lambda: all(site.instance(service, VICTIM).get("finding") == "closed" for service in services))
+    before = from_server()
+    stays(lambda: from_server() < before + len(services), INTERVAL_S)
+
+
 @pytest.mark.costly
 def test_few_syns_reach_an_address_that_never_replies_and_a_crash_stays_within_ufw_limit(site, server):
     counts = {port: site.count_syns(VICTIM, port) for port in (PORT, 81, 82)}
@@ -440,16 +495,30 @@ def test_few_syns_reach_an_address_that_never_replies_and_a_crash_stays_within_u
 
 
 @pytest.mark.costly
-def test_syns_become_rare_after_a_rate_limit(site, server):
-    site.daemon(VICTIM)
-    n_syns = site.count_syns(VICTIM)
-    site.start_server(server)
-    site.register("ssh", VICTIM)
-    site.wait_results("ssh", VICTIM, "accepted")
-    site.firewall(VICTIM, f"tcp dport {PORT} {FIREWALLS['reject']}")
-    wait_until(lambda: n_syns() == 2)
-    site.nft(VICTIM, "delete table inet wall")
-    stays(lambda: n_syns() == 2, 2 * INTERVAL_S + 5)
+def test_several_ports_under_ufw_limit_leave_room_for_a_check(site, server):
+    """The working host stands for the opposite error: its rule rejects the checked port for good."""
+    limited = {"ssh": 22, "sftp": 81, "git": 82}
+    for port in limited.values():
+        site.daemon(VICTIM, port=port)
+    site.daemon(WORKING, port=22)
+    n_rejected = site.limit_like_ufw(VICTIM, limited.values())
+    s = site.start_server(server)
+    for service, number in ("ssh", VICTIM), ("closed", WORKING):
+        site.register(service, number, "CHECK", "tcp:// interval=10s fall=1", port=22)
+        site.wait_serves(service, number)
+    site.register("web", WORKING)
+    site.firewall(WORKING, f"tcp dport 22 {FIREWALLS['reject']}")
+    for service in "sftp", "git":
+        site.register(service, VICTIM, port=limited[service])
+
+    def are_served():
+        return all(site.serves(service, VICTIM) for service in limited)
+    stays(are_served, 70)
+    at_first = n_rejected()
+    stays(are_served, 60)
+    assert 0 < at_first == n_rejected()
+    assert not any(alerts(s, service) for service in limited)
+    assert site.serves("closed")
 
 
 @pytest.mark.costly

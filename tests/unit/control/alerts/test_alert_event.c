@@ -1003,8 +1003,7 @@ static void close_port(const char *id)
 {
     const struct check_report refusal = {.status = CHECK_WARNING, .check = CHECK_OF_PORT, .note = "only on loopback"};
     dns_fixture_event(&f.dns, &(struct event){.type = EVENT_REPORT, .service = "web", .id = id, .u.report = refusal});
-    dns_fixture_event(&f.dns,
-                      &(struct event){.type = EVENT_WITNESS, .service = "web", .id = id, .u.witness = WITNESS_REFUSED});
+    registry_note_witness(f.dns.registry, registry_find(f.dns.registry, "web", id), WITNESS_REFUSED, f.dns.now_ms);
 }
 
 static void start_closed(const char *id)

@@ -7,7 +7,8 @@ unit_tests += \
 	tests/unit/control/health/test_probe_script \
 	tests/unit/control/health/test_responses \
 	tests/unit/control/health/test_scheduler \
-	tests/unit/control/health/test_suspicion
+	tests/unit/control/health/test_suspicion \
+	tests/unit/control/health/test_syn_pace
 
 probe_fixture = tests/unit/control/health/probe_fixture.c tests/unit/control/health/probe_fixture.h
 
