@@ -96,6 +96,10 @@ void health_set_cost(struct health *h, uint64_t probe, enum probe_cost cost);
 void health_connection_closed(struct health *h, uint64_t endpoint, uint64_t now_ms);
 /* Returns whether the latest probe of some instance's check has passed at this IP address and TCP port. */
 bool health_finds_open(const struct health *h, const char *address, uint16_t port);
+/* Call it right after health_done has returned true for a firewall's rejection that other packets of this host may have
+ * caused. If it returns true, drop the event: the check then waits until a rate limit has forgotten them. That happens
+ * once for a series of rejections. */
+bool health_excuse_rejection(struct health *h, uint64_t now_ms);
 /* Returns when to call health_due next: 0 for immediately, or UINT64_MAX if nothing is scheduled. */
 uint64_t health_next_ms(const struct health *h);
 

@@ -103,11 +103,30 @@ static bool is_known_to_use_tcp(const struct instance *i)
     return false;
 }
 
+/* A port check also passes for UDP, and keeps the SYNs away from its instance. */
+static bool is_watched_by_client(const struct instance *i)
+{
+    return spec_has_check_of_port(i->spec) && spec_may_accept_tcp(i->spec);
+}
+
+static bool is_reference(const struct instance *i)
+{
+    return is_watched_by_client(i) && instance_grade(i) == GRADE_UP;
+}
+
+struct instance *syn_find_reference(const struct service *s, unsigned index)
+{
+    LIST_FOR_EACH (struct instance, i, &s->ordered, link)
+        if (is_reference(i) && index-- == 0)
+            return i;
+    return NULL;
+}
+
 /* What the instances of a service show about its protocol. */
 struct tcp_use {
     bool is_known;
-    bool has_watched_port;      /* A port check, which also passes for UDP, keeps the SYNs away from an instance. */
-    struct instance *reference; /* the first of those that is up, or NULL */
+    bool has_watched_port;
+    unsigned n_references;
 };
 
 /* An instance that has failed since counts too, or its crash would bring back one that has never started. */
@@ -115,15 +134,12 @@ static struct tcp_use find_tcp_use(const struct service *s)
 {
     struct tcp_use use = {.is_known = false};
     unsigned n_seen = 0;
-    LIST_FOR_EACH (struct instance, other, &s->ordered, link) {
+    LIST_FOR_EACH (const struct instance, other, &s->ordered, link) {
         use.is_known = is_known_to_use_tcp(other);
         if (use.is_known || ++n_seen == INSTANCE_SEARCH_MAX)
             break;
-        if (use.reference != NULL || !spec_has_check_of_port(other->spec) || !spec_may_accept_tcp(other->spec))
-            continue;
-        use.has_watched_port = true;
-        if (instance_grade(other) == GRADE_UP)
-            use.reference = other;
+        use.has_watched_port |= is_watched_by_client(other);
+        use.n_references += is_reference(other);
     }
     return use;
 }
@@ -142,7 +158,7 @@ static struct syn_verdict judge_unopened(const struct instance *i, enum syn_resu
     bool was_known = last == SYN_UNOPENED && use.has_watched_port; /* The reply of a reference is not stored. */
     if (use.is_known || was_known)
         return (struct syn_verdict){.result = SYN_UNOPENED};
-    return (struct syn_verdict){.result = SYN_UNKNOWN, .reference = use.reference};
+    return (struct syn_verdict){.result = SYN_UNKNOWN, .n_references = use.n_references};
 }
 
 /* ── verdicts ── */

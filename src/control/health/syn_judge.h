@@ -17,7 +17,7 @@ enum syn_reply syn_reply_of(const struct probe_result *result);
 
 struct syn_verdict {
     enum syn_result result;
-    struct instance *reference; /* If not NULL, a reset will count once this instance has accepted a SYN. */
+    unsigned n_references; /* A reset will count once one of these has accepted a SYN; see syn_find_reference. */
 };
 /* What the SYNs have shown about an address and port, perhaps for another instance. */
 struct syn_history {
@@ -27,6 +27,8 @@ struct syn_history {
 /* Judges a reply for one of the instance's tried addresses. */
 struct syn_verdict syn_judge(const struct registry *r, const struct instance *i, unsigned address, enum syn_reply reply,
                              struct syn_history history);
+/* Returns one of the service's instances that are up and get no SYNs, because their client watches the port. */
+struct instance *syn_find_reference(const struct service *s, unsigned index);
 /* Returns what a peer replies after its own SYN: CHECK_PASSING if the port accepts, CHECK_CRITICAL if it fails,
  * CHECK_WARNING if it is silent although heartbeats speak for its host, and CHECK_NONE if the reply says nothing. */
 enum check_status syn_peer_status(const struct registry *r, const struct instance *i, unsigned address,

@@ -2,7 +2,8 @@
  * with ARP requests, fill a firewall's log, or keep this host locked out by a rate limit.
  *
  * The model for such a limit is `ufw limit`. It rejects a source from its sixth connection in 30 s, and counts those to
- * all limited ports of its host together. */
+ * all limited ports of its host together. It counts a rejection twice, so whatever connects more often than every 10 s
+ * then stays locked out. */
 #ifndef CONTROL_HEALTH_SYN_PACE_H
 #define CONTROL_HEALTH_SYN_PACE_H
 
@@ -15,11 +16,10 @@
 /* What the ports of one IP address have in common. Addresses may share a slot, which only makes them more careful. */
 struct syn_hosts {
     struct syn_host {
-        uint32_t counted_until_s;  /* A rate limit remembers the latest SYN until then. */
-        uint32_t cautious_until_s; /* Its limited ports take turns until then. */
-        uint32_t paused_until_s;   /* They get no SYN until then. */
-        uint32_t next_turn_s;
-        uint8_t n_relapses; /* how often in a row the rejections have returned after that */
+        uint32_t counted_until_s;   /* A rate limit remembers the latest SYN until then. */
+        uint32_t rejecting_until_s; /* shortly after the latest rejection */
+        uint32_t paused_until_s;    /* Its limited ports get no SYNs until then. */
+        uint8_t n_relapses;         /* how often in a row the rejections have returned after a pause */
     } slots[SYN_HOST_SLOTS];
 };
 /* Returns the slot of a set with one address. */
@@ -32,6 +32,7 @@ struct syn_pace { /* of one address and port; starts with zeros, apart from `hos
     uint8_t last_reply;  /* an enum syn_reply */
     bool has_replied;    /* at any time */
     bool may_be_limited;
+    bool has_failure; /* An instance is out because of it, so it must not pause. */
 };
 
 /* What the latest reply means for the instances at the destination. */
@@ -43,17 +44,14 @@ enum syn_outcome {
 };
 
 void syn_pace_note_sent(struct syn_pace *p, struct syn_hosts *hosts, uint64_t now_ms);
-void syn_pace_note_reply(struct syn_pace *p, struct syn_hosts *hosts, enum syn_reply reply, uint64_t now_ms);
+/* Returns `reply`, or REPLY_TO_SYN_NOT_SENT if it says nothing. */
+enum syn_reply syn_pace_note_reply(struct syn_pace *p, struct syn_hosts *hosts, enum syn_reply reply, uint64_t now_ms);
 /* Returns when the next regular SYN is due. Call it once for each reply that is final. */
-uint64_t syn_pace_next_ms(struct syn_pace *p, struct syn_hosts *hosts, enum syn_reply reply, enum syn_outcome outcome,
-                          uint64_t now_ms);
-/* Returns 0 if a SYN that is due may be sent, or else its new time. */
-uint64_t syn_pace_postpone_ms(const struct syn_pace *p, struct syn_hosts *hosts, uint64_t now_ms);
-/* Returns whether the port seems to be under a rate limit. */
-bool syn_pace_is_limited(const struct syn_pace *p, const struct syn_hosts *hosts, uint64_t now_ms);
+uint64_t syn_pace_next_ms(struct syn_pace *p, enum syn_reply reply, enum syn_outcome outcome);
+/* Returns the end of the pause if the port seems to be under a rate limit, or else 0. */
+uint64_t syn_pace_paused_until_ms(const struct syn_pace *p, const struct syn_hosts *hosts, uint64_t now_ms);
 
-/* Returns whether a firewall may have rejected a probe of this check only because of the SYNs to its host. */
-bool syn_may_have_caused_rejection(const struct syn_host *host, const struct check_spec *spec,
-                                   const struct check_state *state, uint64_t now_ms);
+/* Returns whether a rate limit of the host would still count one of the SYNs. */
+bool syn_host_has_had_syns(const struct syn_host *host, uint64_t now_ms);
 
 #endif

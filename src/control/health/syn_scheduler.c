@@ -125,8 +125,10 @@ static struct impact judge_users(struct syn_scheduler *s, struct syn_destination
         if (!u->is_tried)
             continue;
         const struct syn_verdict verdict = syn_judge(s->registry, u->instance, u->address, reply, at->history);
-        if (verdict.reference != NULL)
-            syn_table_add_reference(&s->table, verdict.reference, now_ms);
+        if (verdict.n_references > 0) { /* They take turns, because some may use UDP or be behind a firewall. */
+            struct instance *reference = syn_find_reference(u->instance->service, u->n_turns++ % verdict.n_references);
+            syn_table_add_reference(&s->table, reference, now_ms);
+        }
 
         u->result = (uint8_t)verdict.result;
         impact.outcome = MAX(impact.outcome, outcome_of(u));
@@ -163,7 +165,7 @@ static void conclude(struct syn_scheduler *s, struct syn_destination *at, struct
         u->is_reference = false;
     }
 
-    uint64_t due_ms = syn_pace_next_ms(&at->pace, &s->table.hosts, impact.reply, impact.outcome, now_ms);
+    uint64_t due_ms = syn_pace_next_ms(&at->pace, impact.reply, impact.outcome);
     if (has_unanswered_doubt(at)) /* It has arisen during the confirmation, or the SYN could not be sent. */
         due_ms = at->pace.sent_ms + SYN_REPEAT_MS;
     syn_table_wait(&s->table, at, due_ms);
@@ -201,12 +203,12 @@ void syn_scheduler_probe_done(struct syn_scheduler *s, uint64_t probe, const str
                               uint64_t now_ms)
 {
     struct syn_destination *at = syn_table_find(&s->table, probe);
-    enum syn_reply reply = syn_reply_of(result);
     spec_unref(at->spec);
     s->n_running--;
     s->resume_ms = MIN(s->resume_ms, now_ms);
     at->history.skips_prerouting = result->skips_prerouting;
-    syn_pace_note_reply(&at->pace, &s->table.hosts, reply, now_ms);
+
+    enum syn_reply reply = syn_pace_note_reply(&at->pace, &s->table.hosts, syn_reply_of(result), now_ms);
     answer_doubts(s, at, reply, now_ms);
 
     const struct impact impact = judge_users(s, at, reply, now_ms);
@@ -240,19 +242,13 @@ void syn_scheduler_peer_done(struct syn_scheduler *s, uint64_t key, enum check_s
         end_confirmation(s, at, now_ms);
 }
 
-bool syn_scheduler_excuses(const struct syn_scheduler *s, const struct event *ev, uint64_t now_ms)
+bool syn_scheduler_has_tried_host(const struct syn_scheduler *s, const struct instance *i, uint64_t now_ms)
 {
-    const struct instance *i = ev->u.probe.result.is_rejected ? registry_find(s->registry, ev->service, ev->id) : NULL;
-    if (i == NULL || i->checks == NULL || i->checks->epoch != ev->u.probe.epoch)
-        return false;
     const struct address_set all = instance_addresses(i, i->spec);
     if (address_set_count(&all) == 0)
         return false;
-
-    const struct address_set probed = address_set_at(&all, instance_first_served(i));
-    const struct syn_host *host = &s->table.hosts.slots[syn_host_slot(&probed, s->table.seed)];
-    size_t k = ev->u.probe.check;
-    return syn_may_have_caused_rejection(host, &i->checks->specs[k], &i->checks->states[k], now_ms);
+    const struct address_set checked = address_set_at(&all, instance_first_served(i));
+    return syn_host_has_had_syns(&s->table.hosts.slots[syn_host_slot(&checked, s->table.seed)], now_ms);
 }
 
 /* ── sending ── */
@@ -290,7 +286,7 @@ static bool skip(struct syn_scheduler *s, struct syn_destination *at, uint64_t n
         return true;
     }
 
-    uint64_t later_ms = has_unanswered_doubt(at) ? 0 : syn_pace_postpone_ms(&at->pace, &s->table.hosts, now_ms);
+    uint64_t later_ms = has_unanswered_doubt(at) ? 0 : syn_pace_paused_until_ms(&at->pace, &s->table.hosts, now_ms);
     if (later_ms != 0) {
         syn_table_wait(&s->table, at, later_ms);
         return true;

@@ -40,7 +40,7 @@ void syn_scheduler_probe_done(struct syn_scheduler *s, uint64_t probe, const str
 /* Receives the syn_peer_status of another node. Ignores an unknown key. */
 void syn_scheduler_peer_done(struct syn_scheduler *s, uint64_t key, enum check_status status, uint64_t now_ms);
 
-/* Returns whether an EVENT_PROBE_RESULT must be dropped, because the SYNs may have used up a firewall's rate limit. */
-bool syn_scheduler_excuses(const struct syn_scheduler *s, const struct event *ev, uint64_t now_ms);
+/* Returns whether recent SYNs may have used up a rate limit at the address that the instance's checks use. */
+bool syn_scheduler_has_tried_host(const struct syn_scheduler *s, const struct instance *i, uint64_t now_ms);
 
 #endif

@@ -139,8 +139,7 @@ static struct syn_user *get_user(struct syn_table *t, struct instance *i, unsign
 
     if (u != NULL)
         user_free(t, u);
-    if (!syn_pace_is_limited(&at->pace, &t->hosts, now_ms))
-        hurry(t, at, EVENT_GAP_MS, now_ms);
+    hurry(t, at, EVENT_GAP_MS, now_ms);
     return user_add(t, i, address, at);
 }
 

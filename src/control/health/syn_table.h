@@ -46,6 +46,7 @@ struct syn_user { /* one address of one instance */
     struct instance *instance;
     uint8_t address;   /* an index into instance_addresses */
     uint8_t result;    /* the enum syn_result that follows from the latest reply, while the scheduler handles that */
+    uint8_t n_turns;   /* references that it has asked for */
     bool is_tried;     /* for the first of the three reasons */
     bool is_reference; /* for the third, until its SYN has ended */
     bool was_ready;

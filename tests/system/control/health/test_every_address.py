@@ -168,14 +168,19 @@ def test_a_port_that_a_client_watches_counts_as_another_address_unless_it_uses_u
     n_syns = site.count_syns(WORKING)
     site.start_cluster(server, 2) if n_nodes > 1 else site.start_server(server, **SQLITE)
     site.agent(site.address(WORKING), {"name": "web", "port": PORT}, {"name": "syslog", "port": 514},
-               servers=site.servers[-1:])
-    for service in "web", "syslog":
+               {"name": "mixed", "port": 514}, servers=site.servers[-1:])
+    for service in "web", "syslog", "mixed":
         wait_until(lambda: site.instance(service, WORKING).get("checks"))
+    site.daemon(2)
+    site.keep(site.address(2), "mixed", PORT)
+    site.wait_serves("mixed", 2, WORKING)
 
     site.register("syslog", VICTIM, port=514)
+    site.register("mixed", VICTIM, port=81)
     site.register("web", VICTIM)
     site.wait_serves("web", WORKING)
     assert n_syns() <= n_nodes + 1  # Each node also tries the port of a new client once.
+    site.wait_serves("mixed", 2, WORKING)
     site.servers[0].restart()
     wait_until(lambda: site.served("web"))
     stays(lambda: site.serves("web", WORKING) and site.serves("syslog", WORKING, VICTIM), 3)
@@ -495,7 +500,8 @@ def test_few_syns_reach_an_address_that_never_replies_and_a_crash_stays_within_u
 
 
 @pytest.mark.costly
-def test_several_ports_under_ufw_limit_leave_room_for_a_check(site, server):
+@pytest.mark.parametrize("interval", ["7s", "10s"])
+def test_several_ports_under_ufw_limit_leave_room_for_a_check(site, server, interval):
     """The working host stands for the opposite error: its rule rejects the checked port for good."""
     limited = {"ssh": 22, "sftp": 81, "git": 82}
     for port in limited.values():
@@ -504,7 +510,7 @@ def test_several_ports_under_ufw_limit_leave_room_for_a_check(site, server):
     n_rejected = site.limit_like_ufw(VICTIM, limited.values())
     s = site.start_server(server)
     for service, number in ("ssh", VICTIM), ("closed", WORKING):
-        site.register(service, number, "CHECK", "tcp:// interval=10s fall=1", port=22)
+        site.register(service, number, "CHECK", f"tcp:// interval={interval} fall=1", port=22)
         site.wait_serves(service, number)
     site.register("web", WORKING)
     site.firewall(WORKING, f"tcp dport 22 {FIREWALLS['reject']}")
@@ -513,10 +519,11 @@ def test_several_ports_under_ufw_limit_leave_room_for_a_check(site, server):
 
     def are_served():
         return all(site.serves(service, VICTIM) for service in limited)
-    stays(are_served, 70)
+    stays(are_served, 40)
     at_first = n_rejected()
-    stays(are_served, 60)
+    stays(are_served, 50)
     assert 0 < at_first == n_rejected()
+    stays(are_served, 40)  # The SYNs try once more.
     assert not any(alerts(s, service) for service in limited)
     assert site.serves("closed")
 

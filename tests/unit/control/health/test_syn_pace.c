@@ -55,14 +55,14 @@ static bool firewall_admits(void)
 
 static void send_syn(struct port *p)
 {
-    p->due_ms = syn_pace_postpone_ms(&p->pace, &f.hosts, f.now_ms);
+    p->due_ms = syn_pace_paused_until_ms(&p->pace, &f.hosts, f.now_ms);
     if (p->due_ms != 0)
         return;
 
     enum syn_reply reply = !p->is_closed && firewall_admits() ? REPLY_TO_SYN_ACCEPTED : REPLY_TO_SYN_REJECTED;
     syn_pace_note_sent(&p->pace, &f.hosts, f.now_ms);
-    syn_pace_note_reply(&p->pace, &f.hosts, reply, f.now_ms);
-    p->due_ms = syn_pace_next_ms(&p->pace, &f.hosts, reply, OUTCOME_OF_SYN_SUCCESS, f.now_ms);
+    reply = syn_pace_note_reply(&p->pace, &f.hosts, reply, f.now_ms);
+    p->due_ms = syn_pace_next_ms(&p->pace, reply, OUTCOME_OF_SYN_SUCCESS);
     p->n_syns++;
 }
 
@@ -82,43 +82,45 @@ static void run(uint64_t duration_ms)
     }
 }
 
-static void lock_out_is_short_and_the_ports_then_take_turns(void **state)
+static void lock_outs_are_short_and_become_rare(void **state)
 {
     for (unsigned n_ports = 1; n_ports <= PORTS_MAX; n_ports++) {
         setup(state);
         f.n_ports = n_ports;
         f.has_limit = true;
-        run(MINUTE + 20 * SECOND);
+        run(90 * SECOND);
         assert_in_range(f.n_client_rejects, 1, 5);
 
-        run(8 * MINUTE);
+        run(5 * DAY);
+        assert_in_range(f.n_client_rejects, 1, 5 * 5);
+        run(DAY);
         assert_int_equal(f.n_client_rejects, 0);
-        for (unsigned k = 0; k < n_ports; k++)
-            assert_in_range(f.ports[k].n_syns, 14 / n_ports, 15 / n_ports + 1);
     }
 }
 
-static void port_that_stays_rejected_takes_no_turns(void **state)
+static void port_without_a_limit_does_not_pause_with_the_others(void **state)
 {
     f.n_ports = 2;
-    f.has_limit = true;
+    run(MINUTE);
     f.ports[1].is_closed = true;
-    run(4 * MINUTE);
-    run(5 * MINUTE);
-    assert_in_range(f.ports[0].n_syns, 8, 10);
+    run(MINUTE);
+    assert_int_equal(f.ports[0].n_syns, 6);
+    assert_int_equal(f.ports[1].n_syns, 1);
 }
 
-static void lock_outs_become_rare(void **state)
+static void port_that_keeps_an_instance_out_does_not_pause(void **state)
 {
-    f.n_ports = 3;
-    f.has_limit = true;
-    run(5 * DAY);
-    assert_in_range(f.n_client_rejects, 1, 5 * 5);
-    run(20 * DAY);
-    assert_int_equal(f.n_client_rejects, 0);
+    f.n_ports = 2;
+    run(MINUTE);
+    f.rejects_all = true;
+    run(10 * SECOND);
+    struct syn_pace *p = &f.ports[0].pace;
+    assert_int_not_equal(syn_pace_paused_until_ms(p, &f.hosts, f.now_ms), 0);
+    (void)syn_pace_next_ms(p, REPLY_TO_SYN_RESET, OUTCOME_OF_SYN_FAILURE);
+    assert_int_equal(syn_pace_paused_until_ms(p, &f.hosts, f.now_ms), 0);
 }
 
-static void brief_rejection_slows_the_syns_for_ten_minutes_each_time(void **state)
+static void brief_rejection_pauses_the_syns_for_90_seconds_each_time(void **state)
 {
     for (int n = 0; n < 3; n++) {
         run(30 * MINUTE);
@@ -126,8 +128,8 @@ static void brief_rejection_slows_the_syns_for_ten_minutes_each_time(void **stat
         run(10 * SECOND);
         f.rejects_all = false;
 
-        run(11 * MINUTE);
-        assert_in_range(f.ports[0].n_syns, 16, 26);
+        run(80 * SECOND);
+        assert_int_equal(f.ports[0].n_syns, 0);
         run(MINUTE);
         assert_int_equal(f.ports[0].n_syns, 6);
     }
@@ -142,23 +144,15 @@ static void lasting_rejection_gets_a_syn_every_ten_minutes(void **state)
     assert_int_equal(f.ports[0].n_syns, 6);
 }
 
-static void only_a_slow_check_that_has_passed_lately_is_excused(void **state)
+static void silence_says_nothing_while_the_host_rejects_another_port(void **state)
 {
-    const struct syn_host *host = &f.hosts.slots[0];
-    const struct check_spec slow = {.interval_ms = 10000}, fast = {.interval_ms = 5000};
-    const struct check_spec adaptive = {.interval_ms = 10000, .is_adaptive = true};
-    struct check_state passed = {.status = CHECK_PASSING, .has_succeeded = true, .passed_ms = f.now_ms};
-    assert_false(syn_may_have_caused_rejection(host, &slow, &passed, f.now_ms));
-
-    run(50 * SECOND);
-    assert_true(syn_may_have_caused_rejection(host, &slow, &passed, f.now_ms));
-    assert_false(syn_may_have_caused_rejection(host, &fast, &passed, f.now_ms));
-    assert_false(syn_may_have_caused_rejection(host, &adaptive, &passed, f.now_ms));
-
-    run(15 * SECOND);
-    assert_false(syn_may_have_caused_rejection(host, &slow, &passed, f.now_ms));
-    passed.passed_ms = f.now_ms;
-    assert_false(syn_may_have_caused_rejection(host, &slow, &passed, f.now_ms + 33 * SECOND));
+    f.n_ports = 2;
+    run(MINUTE);
+    f.ports[1].is_closed = true;
+    run(SECOND);
+    struct syn_pace *p = &f.ports[0].pace;
+    assert_int_equal(syn_pace_note_reply(p, &f.hosts, REPLY_TO_SYN_NONE, f.now_ms + 2 * SECOND), REPLY_TO_SYN_NOT_SENT);
+    assert_int_equal(syn_pace_note_reply(p, &f.hosts, REPLY_TO_SYN_NONE, f.now_ms + 4 * SECOND), REPLY_TO_SYN_NONE);
 }
 
 #define TEST(name) cmocka_unit_test_setup(name, setup)
@@ -166,12 +160,12 @@ static void only_a_slow_check_that_has_passed_lately_is_excused(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(lock_out_is_short_and_the_ports_then_take_turns),
-        TEST(port_that_stays_rejected_takes_no_turns),
-        TEST(lock_outs_become_rare),
-        TEST(brief_rejection_slows_the_syns_for_ten_minutes_each_time),
+        TEST(lock_outs_are_short_and_become_rare),
+        TEST(port_without_a_limit_does_not_pause_with_the_others),
+        TEST(port_that_keeps_an_instance_out_does_not_pause),
+        TEST(brief_rejection_pauses_the_syns_for_90_seconds_each_time),
         TEST(lasting_rejection_gets_a_syn_every_ten_minutes),
-        TEST(only_a_slow_check_that_has_passed_lately_is_excused),
+        TEST(silence_says_nothing_while_the_host_rejects_another_port),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
