@@ -363,7 +363,7 @@ void syn_scheduler_run(struct syn_scheduler *s, uint32_t max_running, uint64_t n
         if (s->n_running >= max_running) {
             s->resume_ms = UINT64_MAX; /* until one ends */
         } else if (!bucket_admit(&s->bucket_empty_us, SYN_GAP_MS * UINT64_C(1000), SYN_BURST, now_ms * 1000)) {
-            s->resume_ms = now_ms + SYN_GAP_MS * SYN_BURST;
+            s->resume_ms = now_ms + (uint64_t)SYN_GAP_MS * SYN_BURST;
         } else {
             struct syn_destination *at = dequeue(s);
             if (!skip(s, at, now_ms))

@@ -10,7 +10,7 @@
 
 #define SECOND    UINT64_C(1000)
 #define MINUTE    (60 * SECOND)
-#define DAY       (24 * 60 * MINUTE)
+#define DAY       (24 * (60 * MINUTE))
 #define PORTS_MAX 8
 
 /* One host, all of whose ports are behind the same firewall. */
