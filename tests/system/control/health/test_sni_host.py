@@ -65,9 +65,9 @@ def test_a_redirect_to_the_same_site_stays_with_the_instance(server, ca, t):
 def assert_stored_checks_keep_their_host(server, ca, t, programs):
     """Registers checks at a server from `programs`, and runs them in this release after a restart and a restore."""
     def wait_hosts(*paths):
-        wait_until(lambda: {r.path for r in t.requests} == set(paths), what="every check has run")
-        assert {(r.path, r.headers["Host"]) for r in t.requests} == \
-            {(path, f"{APP}:{t.port}" if path == "/200;native" else t.endpoint) for path in paths}
+        wait_until(lambda: {r.path for r in t.requests} >= set(paths), what="every check has run")
+        for r in list(t.requests):  # A restore may also bring back the file's instance.
+            assert r.headers["Host"] == (f"{APP}:{t.port}" if r.path == "/200;native" else t.endpoint)
 
     def consul_check(name):
         return {"http": f"https://{t.endpoint}/200;{name}", "tls_server_name": APP, "interval": "1h"}
