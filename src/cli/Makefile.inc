@@ -104,6 +104,8 @@ libcli_a_SOURCES = \
 	src/cli/input/host.h \
 	src/cli/input/instance.c \
 	src/cli/input/instance.h \
+	src/cli/input/selection.c \
+	src/cli/input/selection.h \
 	src/cli/input/service.c \
 	src/cli/input/service.h \
 	src/cli/input/suggest.c \
@@ -116,6 +118,8 @@ libcli_a_SOURCES = \
 	src/cli/list/owners.c \
 	src/cli/list/owners.h \
 	src/cli/list/services.c \
+	src/cli/list/steering.c \
+	src/cli/list/steering.h \
 	src/cli/list/tables.h \
 	src/cli/overrides.c \
 	src/cli/overrides.h \

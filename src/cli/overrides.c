@@ -1,4 +1,4 @@
-/* Fetches, encodes and prints overrides, such as an operator's weights and host drains. The server's overrides
+/* Fetches, encodes and prints overrides, such as an operator's weights, shares and drains. The server's overrides
  * are validated like a request, so their names need no escaping. */
 #include "cli/overrides.h"
 
@@ -11,6 +11,7 @@
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "client/cmdline/screen.h"
+#include "client/pager.h"
 
 #define NUMBER_TEXT_SIZE 24
 
@@ -26,23 +27,39 @@ static const char *number_field(const struct reply *map, const char *name, char 
     return out;
 }
 
-/* Converts one item of the reply to OVERRIDE, which is about an instance, a service or a host. Returns 0 or
- * ERR_FORMAT. */
-static int parse_override(const struct reply *map, struct override *out, struct err *e)
+int override_from_reply(const struct reply *map, struct override *out, struct err *e)
 {
-    char weight[NUMBER_TEXT_SIZE], priority[NUMBER_TEXT_SIZE];
-    const struct override_request q = {.weight = number_field(map, "weight", weight),
-                                       .priority = number_field(map, "priority", priority),
-                                       .answer = reply_field_text(map, "answer", NULL),
-                                       .reason = reply_field_text(map, "reason", NULL)};
+    char weight[NUMBER_TEXT_SIZE], priority[NUMBER_TEXT_SIZE], share[NUMBER_TEXT_SIZE];
+    const struct override_request q = {
+        .weight = number_field(map, "weight", weight),
+        .priority = number_field(map, "priority", priority),
+        .answer = reply_field_text(map, "answer", NULL),
+        .reason = reply_field_text(map, "reason", NULL),
+        .tag = reply_field_text(map, "tag", NULL),
+        .region = reply_field_text(map, "region", NULL),
+        .share = number_field(map, "share", share),
+        .origin = {.author = reply_field_text(map, "author", NULL),
+                   .time_s = (uint64_t)reply_field_number(map, "time_us", 0) / 1000000},
+        .is_share = reply_field(map, "share") != NULL,
+        .is_instance_drain = reply_field_is_true(map, "draining"),
+    };
     const char *service = reply_field_text(map, "service", NULL);
-    const char *id = reply_field_text(map, "id", NULL);
-    if (service == NULL)
-        id = reply_field_text(map, "host", "");
+    const char *id = reply_field_text(map, service != NULL ? "id" : "host", NULL);
     struct err cause;
     if (override_parse(service, id, &q, out, &cause) != 0)
         return err_set(e, ERR_FORMAT, "invalid reply to OVERRIDE: %s", cause.text);
     return 0;
+}
+
+struct share_effect share_effect_from_reply(const struct reply *map)
+{
+    const char *overloaded = reply_field_text(map, "overloaded", "");
+    return (struct share_effect){.region = reply_field_text(map, "region", NULL),
+                                 .percent = (unsigned)reply_field_number(map, "share", 0),
+                                 .n_tagged = (uint32_t)reply_field_number(map, "tagged", 0),
+                                 .n_others = (uint32_t)reply_field_number(map, "others", 0),
+                                 .is_tag_overloaded = strcmp(overloaded, "tagged") == 0,
+                                 .are_others_overloaded = strcmp(overloaded, "others") == 0};
 }
 
 /* Converts the reply to OVERRIDE into a sorted array, which the caller frees. Returns 0 or ERR_FORMAT. */
@@ -51,7 +68,7 @@ static int parse_list(struct reply *list, struct override_list *out, struct err 
     reply_trim_padding(list);
     struct override *items = xcalloc(list->n, sizeof(*items));
     for (size_t i = 0; i < list->n; i++) {
-        int rc = parse_override(&list->items[i], &items[i], e);
+        int rc = override_from_reply(&list->items[i], &items[i], e);
         if (rc != 0) {
             free(items);
             return rc;
@@ -76,6 +93,29 @@ int overrides_fetch(struct client *c, struct override_list *out, struct err *e)
     return rc;
 }
 
+int overrides_fetch_drains(struct client *c, struct override_list *out, struct err *e)
+{
+    struct pager list;
+    size_t cap = 0;
+    int rc = 0;
+    *out = (struct override_list){0};
+    pager_call(&list, c, (const char *const[]){"DRAINS"}, 1, 0);
+    for (const struct reply *item; (item = pager_next(&list)) != NULL;) {
+        if (rc != 0 || out->n == OVERRIDES_MAX)
+            continue;
+        out->items = array_reserve(out->items, sizeof(*out->items), out->n, &cap, 4);
+        rc = override_from_reply(item, &out->items[out->n++], e);
+    }
+
+    if (pager_fini(&list) != 0)
+        rc = err_set(e, list.error.code, "%s", list.error.text);
+    if (rc != 0) {
+        free(out->items);
+        *out = (struct override_list){0};
+    }
+    return rc;
+}
+
 int override_compare(const void *a, const void *b)
 {
     const struct override *x = a;
@@ -85,6 +125,10 @@ int override_compare(const void *a, const void *b)
         order = strcmp(x->service, y->service);
     if (order == 0)
         order = strcmp(x->id, y->id);
+    if (order == 0)
+        order = (int)x->target - (int)y->target;
+    if (order == 0 && x->target != OVERRIDE_SHARE) /* A service has one share, whatever its tag. */
+        order = strcmp(x->group, y->group);
     return order;
 }
 
@@ -111,6 +155,47 @@ static void encode_instance_request(const struct override *o, struct buf *reques
     client_encode(requests, argv, n);
 }
 
+size_t override_name_group(const struct override *o, const char *argv[GROUP_ARGC])
+{
+    argv[0] = "GROUP";
+    argv[1] = o->service[0] != '\0' ? o->service : "*";
+    argv[2] = o->target == OVERRIDE_REGION ? "REGION" : "TAG";
+    argv[3] = o->group;
+    return GROUP_ARGC;
+}
+
+/* Appends the request for a drain or a share, with its reason and its origin. */
+static void encode_steering_request(const struct override *o, struct buf *requests)
+{
+    char share[NUMBER_TEXT_SIZE], time[NUMBER_TEXT_SIZE];
+    const char *argv[12] = {"DRAIN", o->service, o->id};
+    size_t n = 3;
+    if (o->target == OVERRIDE_HOST) {
+        memcpy(argv, (const char *[]){"HOST", o->host, "DRAIN"}, n * sizeof(*argv));
+    } else if (override_is_for_group(o)) {
+        n = override_name_group(o, argv);
+        argv[n++] = o->target == OVERRIDE_SHARE ? "SHARE" : "DRAIN";
+    }
+    if (o->target == OVERRIDE_SHARE) {
+        snprintf(share, sizeof(share), "%u", o->share);
+        argv[n++] = share;
+    }
+
+    if (o->has_reason && o->target != OVERRIDE_HOST)
+        argv[n++] = "REASON";
+    if (o->has_reason)
+        argv[n++] = o->reason;
+    if (override_is_for_group(o))
+        argv[n++] = "FORCE";
+    if (o->token[0] != '\0') {
+        snprintf(time, sizeof(time), "%" PRIu64, o->time_s);
+        argv[n++] = "BY";
+        argv[n++] = o->token;
+        argv[n++] = time;
+    }
+    client_encode(requests, argv, n);
+}
+
 void override_encode_request(const struct override *o, struct buf *requests)
 {
     switch (o->target) {
@@ -122,8 +207,8 @@ void override_encode_request(const struct override *o, struct buf *requests)
                       (const char *const[]){"OVERRIDE", o->service, "ANSWER", answer_mode_names[o->answer], "FORCE"},
                       5);
         break;
-    case OVERRIDE_HOST:
-        client_encode(requests, (const char *const[]){"HOST", o->host, "DRAIN", o->reason}, o->has_reason ? 4 : 3);
+    default:
+        encode_steering_request(o, requests);
         break;
     }
 }
@@ -134,6 +219,7 @@ void override_print_target(const struct override *o, struct buf *out)
 {
     switch (o->target) {
     case OVERRIDE_INSTANCE:
+    case OVERRIDE_DRAIN:
         buf_printf(out, "%s %s", o->service, o->id);
         break;
     case OVERRIDE_SERVICE:
@@ -141,6 +227,13 @@ void override_print_target(const struct override *o, struct buf *out)
         break;
     case OVERRIDE_HOST:
         buf_printf(out, "host %s", o->host);
+        break;
+    case OVERRIDE_TAG:
+    case OVERRIDE_SHARE:
+        buf_printf(out, "%s --tag %s", o->service, o->group);
+        break;
+    case OVERRIDE_REGION:
+        buf_printf(out, "%s%s--region %s", o->service, o->service[0] != '\0' ? " " : "", o->group);
         break;
     }
 }
@@ -160,9 +253,9 @@ static void write_value(struct buf *out, const char *value)
 
 void override_print_event(const struct reply *event, struct buf *out)
 {
-    static const char *const names[] = {"weight", "priority", "answer", "reason", "token", "client", "interface"};
-    screen_text(out, reply_field_text(event, "service", ""));
-    screen_text(out, reply_field_text(event, "host", ""));
+    static const char *const names[] = {"tag",    "region", "share", "weight", "priority",
+                                        "answer", "reason", "token", "client", "interface"};
+    screen_text(out, reply_field_text(event, "service", reply_field_text(event, "host", "*")));
     if (reply_field(event, "id") != NULL) {
         buf_putc(out, ' ');
         screen_text(out, reply_field_text(event, "id", "?"));
@@ -179,7 +272,9 @@ void override_print_event(const struct reply *event, struct buf *out)
 
 bool override_is_event(const char *name)
 {
-    static const char *const names[] = {"override_set", "override_reset", "host_drained", "host_undrained"};
+    static const char *const names[] = {"override_set",   "override_reset",  "share_set",   "share_reset",
+                                        "host_drained",   "host_undrained",  "tag_drained", "tag_undrained",
+                                        "region_drained", "region_undrained"};
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (strcmp(name, names[i]) == 0)
             return true;

@@ -142,6 +142,17 @@ void packed_sort(struct packed_list *l)
         qsort(l->items, l->n, sizeof(*l->items), compare_keys);
 }
 
+void packed_drop_repeats(struct packed_list *l)
+{
+    size_t n_kept = 0;
+    for (size_t i = 0; i < l->n; i++)
+        if (n_kept > 0 && compare_keys(&l->items[n_kept - 1], &l->items[i]) == 0)
+            free(l->items[i]);
+        else
+            l->items[n_kept++] = l->items[i];
+    l->n = n_kept;
+}
+
 size_t packed_find(struct packed_list *l, const struct reply *item)
 {
     pack_key(l, item);

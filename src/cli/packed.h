@@ -19,6 +19,7 @@ void packed_add(struct packed_list *l, const struct reply *item);
 void packed_add_all(struct packed_list *l, struct pager *items);
 /* Orders the items by their fields name, host, service and id, ignoring case. */
 void packed_sort(struct packed_list *l);
+void packed_drop_repeats(struct packed_list *l); /* Keeps one of the items of a sorted list that have equal fields. */
 /* Returns an item, which is valid until the next call with this list. */
 const struct reply *packed_get(const struct packed_list *l, size_t index);
 /* Searches a sorted list for the item that has the same such fields. Returns its index, or l->n. */

@@ -3,4 +3,6 @@ libexplain_a_SOURCES = \
 	src/api/explain/departure.c \
 	src/api/explain/departure.h \
 	src/api/explain/explain.c \
-	src/api/explain/explain.h
+	src/api/explain/explain.h \
+	src/api/explain/steering.c \
+	src/api/explain/steering.h

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "api/explain/departure.h"
+#include "api/explain/steering.h"
 #include "base/duration.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
@@ -26,6 +27,7 @@
 #define ROWS_MAX       1000              /* registered instances listed, and likewise expired ones */
 #define CANDIDATES_MAX 10000             /* names compared with a mistyped one */
 #define TEXT_MAX       DNS_NAME_TEXT_MAX /* buffer size for a sentence or a reason */
+#define CAUSE_MAX      (2 * TEXT_MAX)    /* the same for a cause, which may name several drains */
 
 #define OWN_NAME_ADVICE                                                                                                \
     "Its host name is the server's, and a program that binds that name listens only on loopback; let it listen on "    \
@@ -148,10 +150,9 @@ static const char *describe_health(const struct explanation *x, const struct ins
 /* Says why the instance is a standby or else why it is in its state, as far as the name of the state does not. The
  * result may be "", or point into `buffer`. */
 static const char *describe_cause(const struct explanation *x, const struct instance *i, enum served_reason reason,
-                                  char buffer[TEXT_MAX])
+                                  char buffer[CAUSE_MAX])
 {
     enum served_reason own = instance_own_reason(i);
-    const char *drain = instance_drain_reason(i);
     if (reason == REASON_STANDBY && instance_is_healthy(i))
         return served_rules[reason].text;
     switch (own) {
@@ -161,9 +162,7 @@ static const char *describe_cause(const struct explanation *x, const struct inst
         return describe_health(x, i, buffer);
     case REASON_DRAINING:
     case REASON_MAINTENANCE:
-        if (drain == NULL)
-            return "";
-        return with_detail(served_rules[REASON_MAINTENANCE].text, drain[0] != '\0' ? drain : "no reason given", buffer);
+        return steering_describe_drains(x->context, i, buffer, CAUSE_MAX);
     case REASON_UNRESOLVED:
         return with_detail(served_rules[own].text, host_instances_error(x->context->host_instances, i), buffer);
     default:
@@ -239,12 +238,12 @@ static void write_row(struct explanation *x, const struct explain_row *row)
     else
         CSTR_COPY(subject, row->id);
 
-    char age[AGE_TEXT_MAX], text[sizeof(subject) + 2 * CHECKS_REASON_MAX + 2 * TEXT_MAX];
+    char age[AGE_TEXT_MAX], text[sizeof(subject) + CAUSE_MAX + 2 * TEXT_MAX];
     format_age(x, row, age);
     bool is_served = row->rule != NULL && row->rule->is_in_name;
     const char *verdict = is_served ? "served" : "excluded";
     const char *colon = row->cause[0] != '\0' ? ": " : "";
-    snprintf(text, sizeof(text), "%s is %s, %s %s%s%.240s", subject, verdict, row->state, age, colon, row->cause);
+    snprintf(text, sizeof(text), "%s is %s, %s %s%s%s", subject, verdict, row->state, age, colon, row->cause);
     size_t len = strlen(text);
     if (row->outlook != NULL)
         snprintf(text + len, sizeof(text) - len, ". %s.", row->outlook);
@@ -285,7 +284,7 @@ static void write_instance(struct explanation *x, const struct instance *i)
     const struct alert_event *alert = alert_of_state(x->context->alerts, i);
     const struct change *change = changelog_after(x->context->changelog, i->revision - 1);
     enum served_reason reason = publish_lookup_reason(x->context->publisher, &x->match, i);
-    char cause[TEXT_MAX], outlook[TEXT_MAX], source[SOURCE_MAX + 1];
+    char cause[CAUSE_MAX], outlook[TEXT_MAX], source[SOURCE_MAX + 1];
     bool is_failing = instance_grade(i) != GRADE_UP && i->drains == 0;
 
     struct explain_row row = {
@@ -572,7 +571,9 @@ static void describe_name(struct explanation *x)
 static void describe_balancing(struct explanation *x, const char *name)
 {
     enum answer_mode mode = service_answer_mode(x->service);
-    if (mode == ANSWER_AUTO)
+    if (mode != service_requested_answer_mode(x->service))
+        add_sentence(x, "A and AAAA responses omit addresses to keep that share.");
+    else if (mode == ANSWER_AUTO)
         add_sentence(x, "The weights are unequal, so A and AAAA responses omit addresses to keep the shares.");
     else
         add_sentence(x, "With answer = %s, A and AAAA responses omit addresses to keep the shares.",
@@ -633,6 +634,8 @@ static void write_sentences(struct explanation *x, const char *full_name, const 
         describe_name(x);
         describe_virtuals(x, NULL);
     }
+    if (x->service != NULL)
+        steering_write_sentences(x->w, x->context, x->service);
     if (x->match.is_balanced)
         describe_balancing(x, full_name);
     if (x->n_registered > ROWS_MAX || x->n_expired > ROWS_MAX)

@@ -302,6 +302,11 @@ enum http_outcome http_deny(struct http_call *call, enum access_right right, con
 bool http_is_host_trusted(const struct http_call *call); /* false if the request may come from DNS rebinding */
 /* Returns the value of a query parameter: "" if it has no value, or NULL if it is absent. */
 const char *http_param(const struct http_call *call, const char *name);
+/* Returns the origin of a drain or a share that the client makes now. */
+static inline struct override_origin http_origin_of_override(const struct http_call *call)
+{
+    return (struct override_origin){.time_s = call->server->time->wall_us / 1000000};
+}
 /* Returns ?index, or 0 if the request is not a blocking query. */
 uint64_t http_client_index(const struct http_call *call);
 /* Implements a blocking query. Returns true, with call->wait prepared, if the handler must return HTTP_WAIT because

@@ -24,6 +24,7 @@ struct list_writer {
     uint64_t cursor;     /* for http_list_kind.other */
     unsigned pass;       /* becomes http_call.list_pass */
     struct list_memory memory;
+    bool has_ended_others; /* kind->other has returned false. */
     bool is_done;
     bool lists_chosen_services; /* visits only the caller's service and those from kind->next, not all services */
 };
@@ -113,8 +114,9 @@ static bool enter_next_service(struct list_writer *w, struct http_call *call)
  * instance of the current service or, if there is none, enters the next service. */
 static void write_next(struct list_writer *w, struct http_call *call)
 {
-    if (w->kind->other != NULL) { /* The list has other elements, such as overrides, and its own iterator. */
-        w->is_done = !w->kind->other(call, &w->json, &w->cursor);
+    if (w->kind->other != NULL && !w->has_ended_others) { /* Such elements, as overrides, have their own iterator. */
+        w->has_ended_others = !w->kind->other(call, &w->json, &w->cursor);
+        w->is_done = w->has_ended_others && w->kind->instance == NULL;
         return;
     }
     if (write_instance(w, call))

@@ -30,7 +30,7 @@ struct http_list_kind {
     /* Optional, for http_list_service. Returns the service to list after the current one, or NULL at the end. */
     struct service *(*next)(struct http_call *call, struct json *j);
     /* For a list of something other than services and instances. Writes at most one element, and advances *cursor,
-     * which starts at 0. Returns false at the end. */
+     * which starts at 0. Returns false at the end. With `instance`, the services follow. */
     bool (*other)(struct http_call *call, struct json *j, uint64_t *cursor);
 };
 

@@ -5,7 +5,9 @@
 #include <string.h>
 
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "control/alerts/alert_json.h"
+#include "control/notify/notify.h"
 #include "model/registry/setting/value.h"
 
 #define NUMBERS_PER_REVISION 2
@@ -13,8 +15,10 @@
 void event_cursor_init(struct event_cursor *c, const char *service, bool is_audit)
 {
     *c = (struct event_cursor){.is_audit = is_audit};
-    if (service != NULL)
-        label_fold(service, c->service);
+    if (service == NULL || strcmp(service, "*") == 0)
+        return;
+    label_fold(service, c->service);
+    c->is_pattern = strchr(service, '*') != NULL;
 }
 
 uint64_t event_cursor_seek_latest(struct event_cursor *c, const struct render_context *context, uint64_t count)
@@ -50,21 +54,30 @@ static bool may_see(const struct access_client *client, const struct change *cha
     return access_allows(client, RIGHT_READ, change->service);
 }
 
+/* `service` is NULL or "" for an event that concerns none. */
+static bool selects(const struct event_cursor *c, const char *service)
+{
+    if (c->service[0] == '\0')
+        return true;
+    if (cstr_is_empty(service))
+        return false;
+    return c->is_pattern ? notify_matches(c->service, service) : label_equal(c->service, service);
+}
+
 /* Returns true if a client made the current change, and its service is selected and readable. */
 static bool shows_change(const struct event_cursor *c, const struct render_context *context)
 {
-    char folded[SERVICE_NAME_MAX + 1];
     bool is_by_client = c->change->actor != NULL;
 
     if (!is_by_client || !may_see(context->client, c->change))
         return false;
-    return c->service[0] == '\0' || strcmp(label_fold(c->change->service, folded), c->service) == 0;
+    return selects(c, c->change->service);
 }
 
 /* Returns true if the current alert event concerns the selected service, and the client may read it. */
 static bool shows_alert(const struct event_cursor *c, const struct render_context *context)
 {
-    return alert_event_matches(c->alert, c->service) && access_allows(context->client, RIGHT_READ, c->alert->service);
+    return selects(c, c->alert->service) && access_allows(context->client, RIGHT_READ, c->alert->service);
 }
 
 /* Advances to the earlier of the next alert event and the next change. Returns false if there is neither. Changes count

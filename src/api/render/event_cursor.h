@@ -11,6 +11,7 @@ struct alert_event;
 
 struct event_cursor {
     char service[SERVICE_NAME_MAX + 1]; /* folded name of the selected service, or "" for all */
+    bool is_pattern;                    /* that has a '*' */
     bool is_audit;                      /* includes the changes that clients made */
     uint64_t number;                    /* last alert event read */
     uint64_t revision;                  /* last change read, if is_audit */
@@ -18,7 +19,7 @@ struct event_cursor {
     const struct change *change;
 };
 
-/* Selects the events of `service`, which is a valid name or NULL for all. The cursor starts before the oldest. */
+/* Selects the events of `service`, a valid name or pattern, or NULL for all. The cursor starts before the oldest. */
 void event_cursor_init(struct event_cursor *c, const char *service, bool is_audit);
 /* Moves a new cursor before the latest `count` events. Returns how many there are, which may be fewer. */
 uint64_t event_cursor_seek_latest(struct event_cursor *c, const struct render_context *context, uint64_t count);

@@ -1,12 +1,14 @@
 /* Writes the list of hosts that run an agent in API replies, as JSON or RESP. */
 #include <string.h>
 
+#include "api/render/host_keys.h"
 #include "api/render/render.h"
 #include "control/alerts/host_reports.h"
 #include "model/spec/skipped.h"
 
 struct host_listing {
     struct writer *w;
+    const struct render_context *context;
     const char *only_token; /* NULL if the client may see all hosts */
 };
 
@@ -21,6 +23,22 @@ static void write_skipped(struct writer *w, const char *list)
         writer_close_map(w);
     }
     writer_close_array(w);
+}
+
+static void write_drains(const struct host_listing *l, const struct listed_host *host)
+{
+    struct host_keys keys;
+    keys.n = 0;
+    if (registry_has_overrides(l->context->registry))
+        host_keys_add_agent(l->context, host, &keys);
+
+    writer_open_array(l->w, "drains");
+    for (size_t k = 0; k < keys.n; k++) {
+        const struct override *drain = registry_host_drain(l->context->registry, keys.items[k]);
+        if (drain != NULL)
+            render_override(l->w, NULL, l->context, drain);
+    }
+    writer_close_array(l->w);
 }
 
 static void write_host(void *arg, const struct listed_host *host)
@@ -43,12 +61,13 @@ static void write_host(void *arg, const struct listed_host *host)
     writer_text(l->w, "agent", host->from.holder);
     writer_text(l->w, "token", host->from.token);
     writer_text(l->w, "client", host->from.host);
+    write_drains(l, host);
     writer_close_map(l->w);
 }
 
 void render_hosts(struct writer *w, const struct render_context *context)
 {
-    struct host_listing l = {.w = w};
+    struct host_listing l = {.w = w, .context = context};
     if (!access_allows(context->client, RIGHT_READ, NULL))
         l.only_token = access_name(context->client);
     writer_open_array(w, NULL);

@@ -1,4 +1,4 @@
-/* Writes service instances with their health checks, and operators' overrides, in API replies as JSON or RESP.
+/* Writes service instances with their health checks in API replies as JSON or RESP.
  *
  * An unset attribute is null, so that scripts see a stable shape. Only the fields that describe an exception are
  * omitted. */
@@ -171,32 +171,22 @@ static void write_tried(struct writer *w, const struct instance *i, uint32_t syn
     writer_close_array(w);
 }
 
-static void write_host_drains(struct writer *w, const struct instance *i)
-{
-    const struct override *drains[HOST_DRAINS_MAX];
-    size_t n = instance_host_drains(i, drains);
-
-    writer_text(w, "host_drain", instance_drain_reason(i));
-    writer_open_array(w, "drained_hosts");
-    for (size_t k = 0; k < n; k++)
-        writer_text(w, NULL, drains[k]->host);
-    writer_close_array(w);
-}
-
-/* Writes the fields that appear only if they apply: an override, a host drain, the cause of a failure, an overdue
+/* Writes the fields that appear only if they apply: an override, drains, the cause of a failure, an overdue
  * check, the latest passed probe, the addresses of a host name, and the results of SYNs. */
 static void write_rare_fields(struct writer *w, const struct render_context *context, const struct instance *i)
 {
     char reason[CHECKS_REASON_MAX];
 
-    if (i->has_override) {
+    if (i->has_share)
+        writer_bool(w, "by_share", true);
+    if (i->has_override || i->has_share) {
         writer_number(w, "override_weight", instance_weight(i));
         writer_number(w, "override_priority", instance_priority(i));
     }
     if ((i->drains & DRAIN_KINDS) == DRAIN_STOPPING)
         writer_bool(w, "stopping", true);
-    if (i->is_host_drained)
-        write_host_drains(w, i);
+    if (instance_is_drained(i))
+        render_drain_fields(w, context, i);
     const char *cause = alert_failure_reason(context->alerts, i);
     if (cause[0] != '\0')
         writer_text(w, "cause", cause);
@@ -314,15 +304,9 @@ void render_instance_summary(struct writer *w, const struct render_context *cont
     attribute_write(w, i->spec, ATTRIBUTE_TAG);
     attribute_write(w, i->spec, ATTRIBUTE_META);
     attribute_write(w, i->spec, ATTRIBUTE_ADDR);
+    attribute_write(w, i->spec, ATTRIBUTE_HOST_ADDRESS);
     write_ports(w, i->spec);
     if (i->spec->has_host)
         write_resolution(w, context, i);
-    writer_close_map(w);
-}
-
-void render_override(struct writer *w, const struct override *o)
-{
-    writer_open_map(w, NULL);
-    override_write_fields(w, o);
     writer_close_map(w);
 }

@@ -71,7 +71,15 @@ void render_instance(struct writer *w, const struct render_context *context, con
 void render_host_instance(struct writer *w, const struct render_context *context, const struct instance *i);
 /* Writes only what a search needs, so that a list of all instances stays small. */
 void render_instance_summary(struct writer *w, const struct render_context *context, const struct instance *i);
-void render_override(struct writer *w, const struct override *o);
+
+/* ── override.c ── */
+
+/* Writes an override with its author and time, and a share with what each side gets. `key` is NULL in an array. */
+void render_override(struct writer *w, const char *key, const struct render_context *context, const struct override *o);
+/* Adds the drains that cover an instance, if there are any. */
+void render_drain_fields(struct writer *w, const struct render_context *context, const struct instance *i);
+/* Writes an array of the drains of the service's own tags and regions, even if they cover no instance. */
+void render_group_drains(struct writer *w, const char *key, const struct render_context *context, const char *service);
 
 /* ── change.c ── */
 

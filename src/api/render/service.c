@@ -79,6 +79,8 @@ void render_service_fields(struct writer *w, const struct render_context *contex
     const struct override *o = registry_service_override(context->registry, name);
     if (o != NULL)
         writer_text(w, "override_answer", answer_mode_names[o->answer]);
+    if (s != NULL && s->share != NULL)
+        render_override(w, "share", context, s->share);
 }
 
 void render_service(struct writer *w, const struct render_context *context, const struct service *s)

@@ -14,6 +14,7 @@ libresp_a_SOURCES = \
 	src/api/resp/command_reply.c \
 	src/api/resp/command_remains.c \
 	src/api/resp/command_shared.c \
+	src/api/resp/command_steer.c \
 	src/api/resp/command_token.c \
 	src/api/resp/command_watch.c \
 	src/api/resp/command_write.c \

@@ -37,14 +37,20 @@ static const struct command table[] = {
      "registers or replaces an instance; returns its id, lease seconds and revision", command_register},
     {"DEREGISTER", 3, 7, RIGHT_WRITE, 0, "<service> <id> [HOLD duration|CRASHED|RELEASE] [HOLDER name]",
      "removes an instance; HOLD blocks re-registration of the id; CRASHED raises an alert", command_deregister},
-    {"DRAIN", 3, 5, RIGHT_WRITE, 0, "<service> <id> [OFF|HOLDER name]",
+    {"DRAIN", 3, 8, RIGHT_WRITE, 0, "<service> <id> [OFF|HOLDER name|[REASON text] [BY author time]]",
      "removes an instance from DNS responses; returns the seconds until it is safe to stop", command_drain},
+    {"DRAINS", 1, 2, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "[<service>]",
+     "lists the drains of single instances, with their authors, times and reasons", command_drains},
     {"OVERRIDE", 1, 8, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
      "[<service> [<id> [WEIGHT n] [PRIORITY n] [FORCE] | ANSWER mode [FORCE] | [<id>] RESET]]",
      "overrides a weight, a priority or a service's answer mode; without a value, lists overrides", command_override},
-    {"HOST", 2, 6, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
-     "<address> [DRAIN [reason] [MACHINE number]|OFF|SERVICES [KEEP|FORGET]]",
+    {"HOST", 2, 7, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
+     "<address> [DRAIN [reason] [MACHINE number|BY author time]|OFF|SERVICES [KEEP|FORGET]|KEYS [OFF]]",
      "lists a host's instances, or drains it and returns the seconds until it is safe to stop", command_host},
+    {"GROUP", 4, 12, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
+     "<service>|* TAG|REGION <name> [DRAIN|OFF|SHARE percent|RESET|SERVICES [KEEP|FORGET]] [REASON text] [FORCE] "
+     "[BY author time]",
+     "lists the instances with a tag or in a region, drains them, or sets a tag's share of the traffic", command_group},
     {"AGENT", 2, 2, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<suffix>",
      "lists the instances of one agent, whose IDs end with a hyphen and the suffix", command_agent},
     {"HOSTINFO", 3, 11, RIGHT_CUSTOM, COMMAND_URGENT | COMMAND_NEEDS_REGISTRY,
@@ -90,9 +96,9 @@ static const struct command table[] = {
      command_punsubscribe},
     {"NOTIFY", 1, 3, RIGHT_ADMIN, COMMAND_READS, "[TEST name]",
      "lists the notifiers; TEST sends a test notification and returns the result", command_notify},
-    {"EVENTS", 1, 4, RIGHT_CUSTOM, COMMAND_READS, "[<service>] [COUNT n]",
+    {"EVENTS", 1, 4, RIGHT_CUSTOM, COMMAND_READS, "[<service>|<pattern>] [COUNT n]",
      "lists recent alerts and recoveries, oldest first", command_events},
-    {"AUDIT", 1, 4, RIGHT_CUSTOM, COMMAND_READS, "[<service>] [COUNT n]",
+    {"AUDIT", 1, 4, RIGHT_CUSTOM, COMMAND_READS, "[<service>|<pattern>] [COUNT n]",
      "like EVENTS, but also lists the changes that clients made", command_events},
     {"QUERIES", 2, 5, RIGHT_CUSTOM, 0, "<service>|<domain>|* [TOP] [CURSOR cursor]",
      "reads this server's DNS query log, or its rankings", command_queries},
@@ -306,6 +312,19 @@ bool command_check_readable(struct command_call *call, const char *service)
         return false;
     }
     return command_authorize(call, RIGHT_READ, service);
+}
+
+bool command_check_pattern(struct command_call *call, const char *pattern)
+{
+    struct err e;
+
+    if (strchr(pattern, '*') == NULL)
+        return command_check_readable(call, pattern);
+    if (service_pattern_check(pattern, &e) != 0) {
+        command_fail_err(call, &e);
+        return false;
+    }
+    return true;
 }
 
 /* Checks that the client may run the command now. If not, writes an error reply and returns false. */

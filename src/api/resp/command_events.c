@@ -10,8 +10,8 @@
 
 /* ── EVENTS ── */
 
-/* EVENTS|AUDIT [<service>] [COUNT n]: lists the latest alerts and recoveries. AUDIT adds the changes that clients
- * made. */
+/* EVENTS|AUDIT [<service>|<pattern>] [COUNT n]: lists the latest alerts and recoveries. AUDIT adds the changes that
+ * clients made. */
 enum command_outcome command_events(struct command_call *call)
 {
     const struct render_context context = command_context(call);
@@ -28,7 +28,7 @@ enum command_outcome command_events(struct command_call *call)
         if (!command_parse_number(&call->argv[at + 1], &count))
             return command_bad_arg(call, at + 1, "a number");
     }
-    if (has_service && !command_check_readable(call, service))
+    if (has_service && !command_check_pattern(call, service))
         return COMMAND_REPLIED;
     event_cursor_init(&events, service, command_is(&call->argv[0], "AUDIT"));
     return command_start_listing(call, listing_of_events(&context, &events, count));

@@ -10,8 +10,17 @@
 typedef enum command_outcome command_handler(struct command_call *call);
 
 /* command_write.c: commands that modify the registry */
-command_handler command_register, command_renew, command_heartbeat, command_deregister, command_drain, command_report,
-    command_override, command_host, command_agent;
+command_handler command_register, command_renew, command_heartbeat, command_deregister, command_report;
+/* Formats the client's TOKEN@HOST, and returns `out`. */
+const char *command_own_host(const struct command_call *call, char out[KEEPER_MAX + 1]);
+/* Prepares call->event for the service in argv[1] and the instance ID in argv[2], on behalf of this client. */
+void command_init_event(struct command_call *call, enum event_type type);
+/* Moves a final "HOLDER name" into the event, and returns the number of arguments that remain. */
+size_t command_take_holder(struct command_call *call);
+/* Reads a final "MACHINE number" after at least `n_fixed` arguments, and returns how many arguments remain. */
+size_t command_take_machine(const struct command_call *call, size_t n_fixed, uint64_t *machine);
+/* command_steer.c */
+command_handler command_drain, command_drains, command_override, command_host, command_group, command_agent;
 /* command_read.c */
 command_handler command_pick, command_resolve, command_list, command_regions, command_explain, command_nodes,
     command_zone, command_virtual, command_find_instances;
@@ -60,6 +69,8 @@ enum command_outcome command_fail_auth(struct command_call *call, const char *me
 
 /* Returns true if `service` is a valid name that the client may read. Otherwise writes an error reply. */
 bool command_check_readable(struct command_call *call, const char *service) MUST_CHECK;
+/* The same, but also accepts a pattern, whose matches the caller filters by the client's rights. */
+bool command_check_pattern(struct command_call *call, const char *pattern) MUST_CHECK;
 /* Returns the context in which objects are rendered for the call's client. */
 struct render_context command_context(const struct command_call *call);
 

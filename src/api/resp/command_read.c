@@ -169,8 +169,11 @@ static bool needs_current_registry(const struct command *cmd, const struct comma
         return call->argc > 2;
     if (cmd->run == command_token)
         return call->argc > 1 && !command_is(&call->argv[1], "LIST");
-    bool can_override = cmd->run == command_override || cmd->run == command_host;
-    return can_override && call->argc > 2;
+    if (cmd->run == command_group)
+        return call->argc > 4;
+    if (cmd->run == command_host)
+        return call->argc > 2 && !command_is(&call->argv[2], "KEYS");
+    return cmd->run == command_override && call->argc > 2;
 }
 
 bool command_must_sync(const struct command *cmd, const struct command_call *call)

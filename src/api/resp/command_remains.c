@@ -58,7 +58,7 @@ static bool may_last(const struct instance *i)
     if (attribute_count(i->spec, ATTRIBUTE_HOLDER) == 0) /* The renewals of any client keep it. */
         return true;
     /* A drain keeps it for a day, and on a drained host it would return to DNS when the drain is undone. */
-    return instance_keeps_drain(i) || i->is_host_drained;
+    return instance_keeps_drain(i) || i->maintenance != 0;
 }
 
 /* Adds an instance of the token, or else its drain of another's. */
@@ -108,9 +108,12 @@ static void add_hold(void *arg, const char *service, const char *id)
 
 static void add_override(struct remains *l, const struct override *o)
 {
-    const char *kind = o->target == OVERRIDE_HOST ? "host_drain" : "override";
+    static const char *const kinds[] = {
+        [OVERRIDE_INSTANCE] = "override", [OVERRIDE_SERVICE] = "override",    [OVERRIDE_HOST] = "host_drain",
+        [OVERRIDE_TAG] = "tag_drain",     [OVERRIDE_REGION] = "region_drain", [OVERRIDE_SHARE] = "share",
+    };
 
-    if (strcmp(o->token, l->token) != 0 || !open_item(l, kind, NULL, NULL))
+    if (strcmp(o->token, l->token) != 0 || !open_item(l, kinds[o->target], NULL, NULL))
         return;
     override_write_fields(l->w, o);
     writer_close_map(l->w);

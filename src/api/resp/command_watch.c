@@ -73,7 +73,9 @@ enum command_outcome command_watch(struct command_call *call)
 
     if (!parse_watch(call, &args))
         return COMMAND_REPLIED;
-    if (args.service != NULL && !command_check_readable(call, args.service))
+    bool (*check)(struct command_call *, const char *) =
+        args.is_events ? command_check_pattern : command_check_readable;
+    if (args.service != NULL && !check(call, args.service))
         return COMMAND_REPLIED;
     if (watch_is_subscription(call->client->watch))
         return command_fail(

@@ -1,19 +1,47 @@
-/* Handles the protocol commands that modify the registry, such as REGISTER, RENEW, DRAIN and DEREGISTER. Each parses
+/* Handles the protocol commands that modify the registry, such as REGISTER, RENEW and DEREGISTER. Each parses
  * its keywords, numbers and durations into an event. The registry validates the names and returns the result as an
  * effect, which command_reply.c encodes. */
 #include <stdio.h>
 #include <string.h>
 
 #include "api/resp/command_private.h"
-#include "api/resp/listing.h"
 #include "base/duration.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
 #include "base/text/nearest.h"
 #include "base/text/number.h"
-#include "control/alerts/host_reports.h"
 #include "control/core/registration.h"
 #include "model/registry/backlog.h"
+
+/* ── shared with command_steer.c ── */
+
+const char *command_own_host(const struct command_call *call, char out[KEEPER_MAX + 1])
+{
+    snprintf(out, KEEPER_MAX + 1, "%s@%s", access_name(&call->client->access), command_client_host(call));
+    return out;
+}
+
+void command_init_event(struct command_call *call, enum event_type type)
+{
+    call->event = (struct event){.type = type, .service = call->argv[1].text, .id = call->argv[2].text};
+    call->event.actor = &call->client->access.actor;
+}
+
+size_t command_take_holder(struct command_call *call)
+{
+    if (call->argc < 5 || !command_is(&call->argv[call->argc - 2], "HOLDER"))
+        return call->argc;
+    call->event.holder = call->argv[call->argc - 1].text;
+    return call->argc - 2;
+}
+
+size_t command_take_machine(const struct command_call *call, size_t n_fixed, uint64_t *machine)
+{
+    *machine = 0;
+    if (call->argc < n_fixed + 2 || !command_is(&call->argv[call->argc - 2], "MACHINE"))
+        return call->argc;
+    return number_parse(call->argv[call->argc - 1].text, 0, UINT64_MAX, machine) ? call->argc - 2 : call->argc;
+}
 
 /* ── REGISTER ── */
 
@@ -130,20 +158,13 @@ static bool names_external_node(const struct spec_input *in)
     return false;
 }
 
-/* Formats the client's TOKEN@HOST, and returns `out`. */
-static const char *own_host(const struct command_call *call, char out[KEEPER_MAX + 1])
-{
-    snprintf(out, KEEPER_MAX + 1, "%s@%s", access_name(&call->client->access), command_client_host(call));
-    return out;
-}
-
 /* Returns the attribute KEEPER, or NULL unless a client that keeps renewing leaves its lease to the server. */
 static const char *keeper_of(const struct command_call *call, const struct spec_input *in, char out[KEEPER_MAX + 1])
 {
     bool has_chosen_lease = in->ttl != NULL || in->lease_ms == 0;
     if (in->holder == NULL || has_chosen_lease)
         return NULL;
-    return own_host(call, out);
+    return command_own_host(call, out);
 }
 
 /* Recognizes "80" and "53/udp". Neither is an address or a host name. */
@@ -210,40 +231,15 @@ enum command_outcome command_register(struct command_call *call)
     return COMMAND_EVENT;
 }
 
-/* ── RENEW, DEREGISTER, DRAIN, REPORT ── */
-
-/* Prepares call->event for the service in argv[1] and the instance ID in argv[2], on behalf of this client. */
-static void init_event(struct command_call *call, enum event_type type)
-{
-    call->event = (struct event){.type = type, .service = call->argv[1].text, .id = call->argv[2].text};
-    call->event.actor = &call->client->access.actor;
-}
-
-/* Moves a final "HOLDER name" into the event, and returns the number of arguments that remain. */
-static size_t take_holder(struct command_call *call)
-{
-    if (call->argc < 5 || !command_is(&call->argv[call->argc - 2], "HOLDER"))
-        return call->argc;
-    call->event.holder = call->argv[call->argc - 1].text;
-    return call->argc - 2;
-}
+/* ── RENEW, DEREGISTER, REPORT ── */
 
 /* RENEW <service> <id> [HOLDER name]: prepares the event that extends a lease. The caller submits it and replies. */
 enum command_outcome command_renew(struct command_call *call)
 {
-    init_event(call, EVENT_RENEW);
-    if (take_holder(call) > 3)
+    command_init_event(call, EVENT_RENEW);
+    if (command_take_holder(call) > 3)
         return command_bad_arg(call, 3, "HOLDER and a name");
     return COMMAND_EVENT;
-}
-
-/* Reads a final "MACHINE number" after at least `n_fixed` arguments, and returns how many arguments remain. */
-static size_t take_machine(const struct command_call *call, size_t n_fixed, uint64_t *machine)
-{
-    *machine = 0;
-    if (call->argc < n_fixed + 2 || !command_is(&call->argv[call->argc - 2], "MACHINE"))
-        return call->argc;
-    return number_parse(call->argv[call->argc - 1].text, 0, UINT64_MAX, machine) ? call->argc - 2 : call->argc;
 }
 
 /* HEARTBEAT <holder> [WITHLOAD] [MACHINE number]: replies with the milliseconds until the next one is due, and with
@@ -256,10 +252,10 @@ enum command_outcome command_heartbeat(struct command_call *call)
     uint64_t machine;
     bool wants_load = call->argc > 2 && command_is(&call->argv[2], "WITHLOAD");
     size_t n_fixed = wants_load ? 3 : 2;
-    if (take_machine(call, n_fixed, &machine) > n_fixed)
+    if (command_take_machine(call, n_fixed, &machine) > n_fixed)
         return command_bad_arg(call, n_fixed, "MACHINE and a number");
 
-    const char *own = own_host(call, call->own_host);
+    const char *own = command_own_host(call, call->own_host);
     struct host_client *client = NULL;
     if (access_may_write_some(access)) { /* A reader must not speak for root, whose name and host it shares. */
         call->client->heartbeat_key = registry_client_key(s->registry, own, call->argv[1].text);
@@ -292,8 +288,8 @@ enum command_outcome command_deregister(struct command_call *call)
     uint64_t hold_ms = 0;
     char max_text[DURATION_TEXT_MAX];
 
-    init_event(call, EVENT_DEREGISTER);
-    size_t argc = take_holder(call);
+    command_init_event(call, EVENT_DEREGISTER);
+    size_t argc = command_take_holder(call);
     if (argc == 4 && command_is(&call->argv[3], "RELEASE")) {
         call->event.u.deregister.ends_hold = true;
         return command_authorize(call, RIGHT_OPERATOR, NULL) ? COMMAND_EVENT : COMMAND_REPLIED;
@@ -317,216 +313,6 @@ enum command_outcome command_deregister(struct command_call *call)
 
     call->event.u.deregister.hold_ms = hold_ms;
     call->event.u.deregister.has_crashed = has_crashed;
-    return COMMAND_EVENT;
-}
-
-/* DRAIN <service> <id> [OFF | HOLDER name]: prepares the event that takes an instance out of DNS responses or, with
- * OFF, ends that. The next REGISTER ends a holder's own drain too. */
-enum command_outcome command_drain(struct command_call *call)
-{
-    init_event(call, EVENT_DRAIN);
-    call->event.u.drain.off = call->argc == 4 && command_is(&call->argv[3], "OFF");
-    if (!call->event.u.drain.off && take_holder(call) > 3)
-        return command_bad_arg(call, 3, "OFF, or HOLDER and a name");
-    return COMMAND_EVENT;
-}
-
-/* Returns true if the first `argc` arguments are OVERRIDE <service> RESET or OVERRIDE <service> ANSWER mode, which name
- * no instance. An instance may have the ID "answer" or "reset", so the number of arguments must match. */
-static bool is_service_override(const struct command_call *call, size_t argc)
-{
-    if (argc == 3)
-        return command_is(&call->argv[2], "RESET");
-    return argc == 4 && command_is(&call->argv[2], "ANSWER") && !command_is(&call->argv[3], "RESET");
-}
-
-/* Returns the member of the request that a keyword sets, or NULL. */
-static const char **override_setting(struct override_request *q, const struct resp_arg *keyword)
-{
-    if (command_is(keyword, "WEIGHT"))
-        return &q->weight;
-    if (command_is(keyword, "PRIORITY"))
-        return &q->priority;
-    if (command_is(keyword, "ANSWER"))
-        return &q->answer;
-    return NULL;
-}
-
-/* OVERRIDE [<service>]: lists the overrides of one service and its instances, or all readable ones. */
-static enum command_outcome list_overrides(struct command_call *call)
-{
-    const struct render_context context = command_context(call);
-    struct err e;
-
-    if (call->argc == 1)
-        return command_start_listing(call, listing_of_overrides(&context, NULL));
-    const char *service = call->argv[1].text;
-    if (!command_authorize(call, RIGHT_READ, service))
-        return COMMAND_REPLIED;
-    if (stored_service_name_check(service, &e) != 0)
-        return command_fail_err(call, &e);
-    return command_start_listing(call, listing_of_overrides(&context, service));
-}
-
-/* OVERRIDE: prepares the event that sets or, with RESET, removes the override of an instance's weight and priority, or
- * of a service's answer mode. With at most one argument, lists overrides instead. */
-enum command_outcome command_override(struct command_call *call)
-{
-    enum { FORCED_ARGS_MIN = 5 }; /* OVERRIDE <service> ANSWER mode FORCE */
-    struct override_request q = {0};
-
-    if (call->argc <= 2)
-        return list_overrides(call);
-
-    q.is_forced = call->argc >= FORCED_ARGS_MIN && command_is(&call->argv[call->argc - 1], "FORCE");
-    /* No token's share limits a forced override, so it needs the right to write all services. */
-    if (!command_authorize(call, RIGHT_WRITE, q.is_forced ? NULL : call->argv[1].text))
-        return COMMAND_REPLIED;
-
-    size_t argc = q.is_forced ? call->argc - 1 : call->argc;
-    bool has_id = !is_service_override(call, argc);
-    for (size_t i = has_id ? 3 : 2; i < argc; i++) {
-        const char **value = override_setting(&q, &call->argv[i]);
-        bool is_new_setting = value != NULL && *value == NULL;
-        if (is_new_setting && i + 1 < argc) {
-            i++;
-            *value = call->argv[i].text;
-        } else if (command_is(&call->argv[i], "RESET")) {
-            q.is_off = true;
-        } else {
-            return command_bad_arg(call, i, "WEIGHT n, PRIORITY n or RESET, each at most once");
-        }
-    }
-
-    init_event(call, EVENT_OVERRIDE);
-    if (!has_id)
-        call->event.id = NULL;
-    call->event.u.override = q;
-    return COMMAND_EVENT;
-}
-
-/* AGENT <suffix>: starts the reply that lists the readable instances of that agent, or replies with an error. */
-enum command_outcome command_agent(struct command_call *call)
-{
-    const struct render_context context = command_context(call);
-    struct err e;
-
-    if (instance_id_check(call->argv[1].text, &e) != 0)
-        return command_fail_err(call, &e);
-    return command_start_listing(call, listing_of_agent(&context, call->argv[1].text));
-}
-
-static bool is_seen_at(const struct access_client *client, const char *address)
-{
-    return strcmp(address, client->address) == 0 || (client->is_local && host_is_loopback(address));
-}
-
-/* Recognizes "@ADDRESS". With a second '@', it is TOKEN@HOST for a token whose name begins with one. */
-static bool stands_for_own_host(const char *host)
-{
-    return strrchr(host, '@') == host;
-}
-
-/* Returns the host that the client wants to drain or undrain, or NULL after an error reply. "@ADDRESS" stands for its
- * own TOKEN@HOST. It must be the address that the server sees, because several hosts may share a translated one. */
-static const char *authorized_host(struct command_call *call)
-{
-    const struct access_client *client = &call->client->access;
-    const char *host = call->argv[1].text;
-    const char *own = own_host(call, call->own_host);
-    bool is_own = stands_for_own_host(host) || strcmp(host, own) == 0;
-
-    if (!(is_own && access_may_drain_own_host(client)) && !command_authorize(call, RIGHT_WRITE, NULL))
-        return NULL;
-    if (stands_for_own_host(host) && !is_seen_at(client, host + 1)) {
-        command_fail(call, ERR_BADARG,
-                     "the server sees this host as %s; if no other host with this token shares that address, "
-                     "use --host %s",
-                     client->address, own);
-        return NULL;
-    }
-    return is_own ? own : host;
-}
-
-/* HOST <address>: starts the reply that lists the readable instances on that host, or replies with an error. */
-static enum command_outcome list_host(struct command_call *call)
-{
-    const struct render_context context = command_context(call);
-    struct override_host host;
-    struct err e;
-
-    const char *name = stands_for_own_host(call->argv[1].text) ? authorized_host(call) : call->argv[1].text;
-    if (name == NULL)
-        return COMMAND_REPLIED;
-    if (override_host_parse(name, &host, &e) != 0)
-        return command_fail_err(call, &e);
-    return command_start_listing(call, listing_of_host(&context, &host));
-}
-
-/* HOST <address> SERVICES [KEEP|FORGET]: replies with the services that the drain has taken out, and those that were
- * kept from earlier drains. One without a name is null. */
-static enum command_outcome list_drained_services(struct command_call *call, const char *name)
-{
-    struct host_reports *reports = call->server->host_reports;
-    struct override_host host;
-    struct err e;
-    bool keeps = call->argc == 4 && command_is(&call->argv[3], "KEEP");
-    bool forgets = call->argc == 4 && command_is(&call->argv[3], "FORGET");
-    if (call->argc > 3 && !keeps && !forgets)
-        return command_bad_arg(call, 3, "KEEP or FORGET");
-    if (override_host_parse(name, &host, &e) != 0)
-        return command_fail_err(call, &e);
-
-    struct drained_services all =
-        drained_services_parse(reports != NULL ? host_reports_awaited(reports, host.text) : "");
-    const struct override *drain = registry_host_drain(call->server->registry, &host);
-    if (drain != NULL)
-        drained_services_merge(&all, &drain->services);
-
-    char text[OVERRIDE_VALUE_SIZE + sizeof(" 65535")] = "";
-    if (keeps)
-        drained_services_format(&all, text, sizeof(text));
-    if (reports != NULL && (keeps || forgets))
-        host_reports_set_awaited(reports, host.text, text);
-
-    resp_array(&call->reply, all.n);
-    char *rest = all.names;
-    for (unsigned i = 0; i < all.n; i++)
-        resp_text(&call->reply, strtok_r(rest, " ", &rest));
-    return COMMAND_REPLIED;
-}
-
-/* HOST <address> [DRAIN [reason]|OFF]: lists the host's instances, or prepares the event that starts or ends its drain.
- * The registry stores a host drain as an override without a service. */
-enum command_outcome command_host(struct command_call *call)
-{
-    if (call->argc == 2)
-        return list_host(call);
-
-    const char *host = authorized_host(call);
-    if (host == NULL)
-        return COMMAND_REPLIED;
-    if (command_is(&call->argv[2], "SERVICES"))
-        return list_drained_services(call, host);
-
-    bool is_off = call->argc == 3 && command_is(&call->argv[2], "OFF");
-    if (!is_off && !command_is(&call->argv[2], "DRAIN"))
-        return command_bad_arg(call, 2, "DRAIN, or OFF without a reason");
-    uint64_t machine;
-    size_t argc = take_machine(call, 3, &machine);
-    if (argc > 4)
-        return command_bad_arg(call, 4, "MACHINE and a number");
-
-    bool is_own_machine =
-        stands_for_own_host(call->argv[1].text) && !registry_host_is_shared(call->server->registry, host, machine);
-    if (!is_own_machine)
-        machine = 0;
-
-    call->event = (struct event){
-        .type = EVENT_OVERRIDE,
-        .id = host,
-        .actor = &call->client->access.actor,
-        .u.override = {.reason = argc > 3 ? call->argv[3].text : NULL, .machine = machine, .is_off = is_off}};
     return COMMAND_EVENT;
 }
 
@@ -593,7 +379,7 @@ enum command_outcome command_report(struct command_call *call)
     for (; k < call->argc; k += 2)
         if (read_report_option(call, k, &report) != COMMAND_EVENT)
             return COMMAND_REPLIED;
-    init_event(call, EVENT_REPORT);
+    command_init_event(call, EVENT_REPORT);
     call->event.u.report = report;
     return COMMAND_EVENT;
 }

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "api/resp/resp_backend.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "model/spec/match.h"
 #include "nameserver/publish/virtual.h"
@@ -33,6 +34,7 @@ struct listing {
     uint64_t remaining; /* array items still to be written */
     bool has_header;    /* the array length has been written */
     struct override_host host;
+    struct override *group;              /* Owned. If not NULL, it selects the instances instead of `host`. */
     char id_suffix[INSTANCE_ID_MAX + 1]; /* If not "", it selects the instances instead of `host`. */
     struct buf matches;                  /* of FIND: a service and an ID for each, with NULs */
     size_t match_offset;
@@ -74,31 +76,57 @@ static enum step step_instances(struct listing *l, struct writer *w)
     return STEP_ITEM;
 }
 
-static bool is_on_host(const struct listing *l, const struct instance *i)
+static bool is_selected(const struct listing *l, const struct instance *i)
 {
+    if (l->group != NULL)
+        return override_group_has(l->group, i);
     if (l->id_suffix[0] == '\0')
         return override_host_has(&l->host, i);
     return strcasecmp(spec_agent_suffix(i->spec), l->id_suffix) == 0;
 }
 
-/* Advances by one instance or service in the search for the readable instances of a host. Only such an instance yields
- * STEP_ITEM, and it is written unless `w` is NULL. */
-static enum step step_host(struct listing *l, struct writer *w)
+/* Advances by one instance or service in a search among the readable instances. Sets *out unless it has left a
+ * service. Returns false at the end. */
+static bool search_next(struct listing *l, const struct instance **out)
 {
-    const struct instance *i = registry_walk_instance(&l->cursor);
+    *out = registry_walk_instance(&l->cursor);
+    if (*out != NULL)
+        return true;
+    if (l->service[0] != '\0')
+        return false;
 
-    if (i == NULL) {
-        const struct service *next = registry_walk_service(&l->cursor);
-        if (next == NULL)
-            return STEP_END;
-        if (!may_read(l, next->name))
-            registry_walk_skip(&l->cursor);
-        return STEP_SKIPPED;
-    }
-    if (!is_on_host(l, i))
+    const struct service *next = registry_walk_service(&l->cursor);
+    if (next != NULL && !may_read(l, next->name))
+        registry_walk_skip(&l->cursor);
+    return next != NULL;
+}
+
+/* Advances the search for the instances of a host, an agent or a group. A NULL `w` only counts the item. */
+static enum step step_selected(struct listing *l, struct writer *w)
+{
+    const struct instance *i;
+
+    if (!search_next(l, &i))
+        return STEP_END;
+    if (i == NULL || !is_selected(l, i))
         return STEP_SKIPPED;
     if (w != NULL)
         render_host_instance(w, &l->context, i);
+    return STEP_ITEM;
+}
+
+/* Advances the search for the drains of single instances. A NULL `w` only counts the item. */
+static enum step step_drains(struct listing *l, struct writer *w)
+{
+    const struct instance *i;
+    struct override drain;
+
+    if (!search_next(l, &i))
+        return STEP_END;
+    if (i == NULL || !instance_own_drain(i, &drain))
+        return STEP_SKIPPED;
+    if (w != NULL)
+        render_override(w, NULL, &l->context, &drain);
     return STEP_ITEM;
 }
 
@@ -125,11 +153,11 @@ static enum step step_overrides(struct listing *l, struct writer *w)
 
     if (o == NULL)
         return STEP_END;
-    bool is_selected = l->service[0] == '\0' || strcmp(o->service, l->service) == 0;
-    if (!is_selected || !may_read(l, o->service))
+    bool is_wanted = l->service[0] == '\0' || strcmp(o->service, l->service) == 0;
+    if (!is_wanted || !may_read(l, o->service))
         return STEP_SKIPPED;
     if (w != NULL)
-        render_override(w, o);
+        render_override(w, NULL, &l->context, o);
     return STEP_ITEM;
 }
 
@@ -208,7 +236,7 @@ struct listing *listing_of_instances(const struct render_context *context, const
 
 struct listing *listing_of_host(const struct render_context *context, const struct override_host *host)
 {
-    struct listing *l = listing_new(context, step_host, NULL);
+    struct listing *l = listing_new(context, step_selected, NULL);
 
     l->host = *host;
     registry_walk_host(&l->cursor, override_host_name(host));
@@ -218,11 +246,40 @@ struct listing *listing_of_host(const struct render_context *context, const stru
 
 struct listing *listing_of_agent(const struct render_context *context, const char *id_suffix)
 {
-    struct listing *l = listing_new(context, step_host, NULL);
+    struct listing *l = listing_new(context, step_selected, NULL);
 
     if (strlen(id_suffix) == AGENT_SUFFIX_LEN)
         registry_walk_host(&l->cursor, id_suffix);
     strcpy(l->id_suffix, id_suffix);
+    l->remaining = count_items(l);
+    return l;
+}
+
+/* Creates a listing whose search is limited to `service`, unless that is NULL or "". */
+static struct listing *listing_in_service(const struct render_context *context, step_fn *step, const char *service)
+{
+    if (cstr_is_empty(service))
+        return listing_new(context, step, NULL);
+    struct listing *l = listing_new(context, step, registry_service(context->registry, service));
+    label_fold(service, l->service);
+    return l;
+}
+
+struct listing *listing_of_group(const struct render_context *context, const struct override *group)
+{
+    struct listing *l = listing_in_service(context, step_selected, group->service);
+
+    l->group = xmalloc(sizeof(*l->group));
+    *l->group = *group;
+    l->remaining = count_items(l);
+    return l;
+}
+
+struct listing *listing_of_drains(const struct render_context *context, const char *service)
+{
+    struct listing *l = listing_in_service(context, step_drains, service);
+
+    registry_walk_unwell(&l->cursor);
     l->remaining = count_items(l);
     return l;
 }
@@ -326,6 +383,7 @@ void listing_free(struct listing *l)
         return;
     registry_walk_end(&l->cursor);
     buf_fini(&l->matches);
+    free(l->group);
     free(l);
 }
 

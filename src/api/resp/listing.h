@@ -1,5 +1,5 @@
 /* Writes a long RESP list reply incrementally, because it may exceed a connection's output limit. It serves LIST,
- * FIND, VIRTUAL, HOST, AGENT, OVERRIDE, EVENTS and AUDIT. Performs no I/O; control thread only.
+ * FIND, VIRTUAL, HOST, AGENT, GROUP, OVERRIDE, DRAINS, EVENTS and AUDIT. Performs no I/O; control thread only.
  *
  * Each item appears in its state at the time it is written. Every item that exists throughout the listing appears
  * once. The array length is fixed at the start, so the array is padded with nulls if items were removed. */
@@ -25,6 +25,8 @@ struct listing *listing_of_instances(const struct render_context *context, const
 struct listing *listing_of_host(const struct render_context *context, const struct override_host *host);
 /* The same for the instances whose ID ends with a hyphen and `id_suffix`, which must be valid as an instance ID. */
 struct listing *listing_of_agent(const struct render_context *context, const char *id_suffix);
+/* The same for a tag or a region. If the group has a service, the caller checks the client's rights. */
+struct listing *listing_of_group(const struct render_context *context, const struct override *group);
 /* The same for the instances of `service`, or of all if it is NULL, that match `name` or `address`.
  * The former may be "", and the latter NULL; see model/spec/match.h. */
 struct listing *listing_of_matches(const struct render_context *context, const char *service, const char *name,
@@ -32,6 +34,8 @@ struct listing *listing_of_matches(const struct render_context *context, const c
 /* Creates a listing of the readable overrides of `service` and its instances, or of all readable overrides and host
  * drains if it is NULL. */
 struct listing *listing_of_overrides(const struct render_context *context, const char *service);
+/* Creates a listing of the drains of single instances. If `service` is not NULL, the caller checks the rights. */
+struct listing *listing_of_drains(const struct render_context *context, const char *service);
 /* Creates a listing of the latest `count` events of a new cursor, which is copied. */
 struct listing *listing_of_events(const struct render_context *context, const struct event_cursor *events,
                                   uint64_t count);

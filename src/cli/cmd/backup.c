@@ -44,6 +44,7 @@ static void write_override(struct override o, struct buf *out)
     o.has_reason = false; /* The writer would not preserve its bytes. */
     writer_open_map(&w, NULL);
     override_write_fields(&w, &o);
+    override_write_origin(&w, &o);
     if (has_reason) {
         buf_puts(out, ",\"reason\":");
         buf_json_bytes(out, o.reason);
@@ -51,10 +52,12 @@ static void write_override(struct override o, struct buf *out)
     writer_close_map(&w);
 }
 
-/* Appends the member "overrides", with one override per line. */
-static void write_overrides(const struct override_list *overrides, struct buf *out)
+/* Appends a member with one override per line, unless there is none. */
+static void write_overrides(const char *name, const struct override_list *overrides, struct buf *out)
 {
-    buf_puts(out, ",\n \"overrides\": [");
+    if (overrides->n == 0)
+        return;
+    buf_printf(out, ",\n \"%s\": [", name);
     for (size_t i = 0; i < overrides->n; i++) {
         buf_puts(out, i > 0 ? ",\n  " : "\n  ");
         write_override(overrides->items[i], out);
@@ -68,15 +71,22 @@ static int write_head(struct client *c, const struct server_info *info, struct b
                       struct err *e)
 {
     char when[CLOCK_TEXT_MAX];
-    struct override_list overrides;
+    struct override_list overrides, drains;
     int rc = overrides_fetch(c, &overrides, e);
-    if (rc != 0)
+    if (rc == 0)
+        rc = overrides_fetch_drains(c, &drains, e);
+    if (rc != 0) {
+        free(overrides.items);
         return rc;
+    }
+
     buf_printf(out, "\"backup\": {\"version\": %d, " REGISTRY_MEMBER "%s\", \"time\": \"%s\"}", BACKUP_VERSION,
                info->registry_id, clock_format(clock_wall_us(), CLOCK_ISO, when));
-    if (overrides.n > 0)
-        write_overrides(&overrides, out);
+    write_overrides("overrides", &overrides, out);
+    write_overrides("drains", &drains, out);
     free(overrides.items);
+    free(drains.items);
+
     size_t public_len = out->len;
     rc = private_settings_save(c, out, e);
     if (rc != 0)

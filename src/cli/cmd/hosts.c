@@ -85,5 +85,16 @@ int cli_cmd_hosts(struct cli *cli, struct args *a)
     int status = cli_check_operands(cli, a, 0, 0);
     if (status != CLI_OK)
         return status;
-    return cli_print_list(cli, (const char *const[]){"HOSTS"}, 1, "no host runs an agent", write_table);
+
+    struct reply hello;
+    connections_keep(cli);
+    cli_fetch_optional(cli, "HELLO", NULL, &hello);
+    bool is_narrow = reply_field(&hello, "reads_all") != NULL;
+    reply_fini(&hello);
+
+    const char *if_empty = is_narrow ? "no agent uses this token" : "no host runs an agent";
+    status = cli_print_list(cli, (const char *const[]){"HOSTS"}, 1, if_empty, write_table);
+    if (status == CLI_OK && is_narrow)
+        cli_fail(CLI_OK, "this token may not see the hosts of other tokens, which needs the right read=*");
+    return status;
 }

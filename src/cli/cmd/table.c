@@ -5,6 +5,8 @@
 
 #define INSTANCE_DETAILS                                                                                               \
     "In place of ID, give an address as `ls` or `pick` prints it. SERVICE is optional if the rest is unique.\n"
+#define SELECTION_DETAILS                                                                                              \
+    "SELECTION is SERVICE ID, SERVICE --tag TAG, [SERVICE] --region REGION, --host HOST or --self.\n"
 /* The server normally sets these attributes itself. */
 #define REGISTRATION_INTERNAL "author node bound client own-address host-name host-address stated-id"
 
@@ -75,9 +77,10 @@ const struct cli_command cli_commands[] = {
     {
         .heading = "find instances",
         .name = "ls",
-        .usage = "[[--checks] SERVICE | --host ADDRESS | --overrides]",
+        .usage = "[[--checks] SERVICE | PATTERN | SELECTION | --overrides]",
         .summary = "list all services, or the instances of one service and their problems",
-        .details = "SERVICE may be a full DNS name. An address in its place stands for --host.\n",
+        .details = "SERVICE may be a DNS name. An address in its place stands for --host, and 'web-*' is a PATTERN.\n"
+                   "A SELECTION lists what `rollcall drain` would take.\n" SELECTION_DETAILS,
         .example = "web",
         .options = ls_options,
         .run = cli_cmd_ls,
@@ -103,21 +106,22 @@ const struct cli_command cli_commands[] = {
     {
         .heading = "steer traffic",
         .name = "drain",
-        .usage = "[--off] [--wait] [OPTIONS] SERVICE ID | --host HOST | --self",
-        .summary = "remove an instance or host from DNS responses but keep it registered",
-        .details = "Prints the number of seconds until all cached responses that contain the instance have expired.\n"
-                   "--wait never takes a service's last working instance, unless you add --except or --force.\n"
-                   "It exits with 1 if no other works in time, so chain the next step with &&.\n" INSTANCE_DETAILS,
+        .usage = "[--off] [--wait] [OPTIONS] SELECTION",
+        .summary = "remove an instance, tag, region or host from DNS but keep it registered",
+        .details = SELECTION_DETAILS
+        "Prints the number of seconds until all cached responses that contain the instances have expired.\n"
+        "--wait never takes a service's last working instance, unless you add --except or --force.\n"
+        "It exits with 1 if no other works in time, so chain the next step with &&.\n" INSTANCE_DETAILS,
         .example = "--wait web 10.0.0.5:8080",
         .options = drain_options,
         .run = cli_cmd_drain,
     },
     {
         .name = "set",
-        .usage = "[--weight N] [--priority N] [--answer MODE] [--reset] SERVICE [ID]",
-        .summary = "override the weight or priority of an instance, or how a service is balanced",
+        .usage = "[OPTIONS] SERVICE [ID | --tag TAG]",
+        .summary = "set an instance's weight or priority, a tag's share, or how a service is balanced",
         .details = "The override lasts until --reset, even if the instance registers again. --answer is for a whole\n"
-                   "service, and --reset without an ID undoes only that.\n" INSTANCE_DETAILS,
+                   "service, and --reset without an ID or a tag undoes only that and the share.\n" INSTANCE_DETAILS,
         .example = "--weight 3 web 10.0.0.5:8080",
         .options = set_options,
         .run = cli_cmd_set,
@@ -145,7 +149,7 @@ const struct cli_command cli_commands[] = {
     },
     {
         .name = "events",
-        .usage = "[--count N] [--follow] [--alerts] [SERVICE]",
+        .usage = "[--count N] [--follow] [--alerts] [SERVICE | PATTERN]",
         .summary = "print recent changes, failures and recoveries, oldest first",
         .details =
             "The list includes alerts about the server itself. With --follow, the client streams new events and\n"

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cli/list/owners.h"
+#include "cli/overrides.h"
 #include "cli/register/registration.h"
 #include "control/health/io/port_check.h"
 #include "model/spec/spec.h"
@@ -94,6 +95,36 @@ static void check_health(struct doctor *d, const struct packed_list *services, c
     }
 }
 
+static void report_overload(struct doctor *d, const char *service, const char *tag, const struct share_effect *effect)
+{
+    struct buf text = {0};
+    share_effect_describe(effect, tag, &text);
+    buf_printf(&d->advice, "Add instances %s the tag, or run: rollcall set %s --tag %s --share PERCENT\n",
+               effect->is_tag_overloaded ? "with" : "without", service, tag);
+    doctor_report(d, DOCTOR_WARNING, "the share of %s gives some instances over twice their usual traffic: %s", service,
+                  buf_cstr(&text));
+    buf_fini(&text);
+}
+
+/* Warns once of each service whose share overloads one side, anywhere. */
+static void check_shares(struct doctor *d, const struct packed_list *services)
+{
+    for (size_t i = 0; i < services->n; i++) {
+        const struct reply *share = reply_field_list(packed_get(services, i), "share");
+        const struct reply *effects = reply_field_list(share, "effects");
+        struct override o;
+        if (effects->n == 0 || override_from_reply(share, &o, NULL) != 0)
+            continue;
+        for (size_t k = 0; k < effects->n; k++) {
+            const struct share_effect effect = share_effect_from_reply(&effects->items[k]);
+            if (effect.is_tag_overloaded || effect.are_others_overloaded) {
+                report_overload(d, o.service, o.group, &effect);
+                break;
+            }
+        }
+    }
+}
+
 /* Warns of each service that a static name keeps out of DNS. One with a dot in its name is not meant to be there. */
 static void check_hidden(struct doctor *d, const struct packed_list *services)
 {
@@ -147,6 +178,7 @@ void doctor_services(struct doctor *d)
         check_agent(d);
     check_hidden(d, &services);
     check_health(d, &services, requested);
+    check_shares(d, &services);
     check_names(d, &services, requested);
     packed_fini(&services);
 }

@@ -19,9 +19,9 @@
 #include "cli/list/tables.h"
 #include "client/cmdline/screen.h"
 #include "model/registry/override/override.h"
-#include "platform/net/socket_address.h"
 
-#define SETTLE_MS 10000 /* how long an instance must have lasted if a crash loop is likely */
+#define SINGLE_FETCHES_MAX 50    /* For more targets, one listing of their service is cheaper. */
+#define SETTLE_MS          10000 /* how long an instance must have lasted if a crash loop is likely */
 
 static const char closed_port[] = "its port refuses connections; unless it has crashed, see drain in rollcall(1)";
 
@@ -55,9 +55,32 @@ static const char *id_of(const struct reply *instance)
     return reply_field_text(instance, "id", "");
 }
 
-static bool is_drained(const struct reply *instance)
+static bool has_host_drain(const struct reply *instance)
 {
-    return reply_field_is_true(instance, "draining") || reply_field(instance, "host_drain") != NULL;
+    return reply_field(instance, "host_drain") != NULL;
+}
+
+bool disruption_is_drained(const struct reply *instance)
+{
+    return reply_field_is_true(instance, "draining") || has_host_drain(instance) ||
+           reply_field(instance, "drains") != NULL;
+}
+
+/* Finds a drain of the instance's tags or region, other than that of `selection`, which may be NULL. */
+static bool find_group_drain(const struct reply *instance, const struct cli_selection *selection, struct override *out)
+{
+    const struct reply *drains = reply_field_list(instance, "drains");
+    for (size_t k = 0; k < drains->n; k++) {
+        if (override_from_reply(&drains->items[k], out, NULL) != 0 || !override_is_for_group(out))
+            continue;
+        if (selection == NULL)
+            return true;
+        const char *selected = out->target == OVERRIDE_TAG ? selection->tag : selection->region;
+        bool has_same_service = label_equal(out->service, cstr_or_empty(selection->service));
+        if (!has_same_service || !label_equal(out->group, cstr_or_empty(selected)))
+            return true;
+    }
+    return false;
 }
 
 static bool is_up(const struct reply *instance)
@@ -81,20 +104,6 @@ static bool passes_checks(const struct reply *instance)
             return false;
     }
     return true;
-}
-
-bool disruption_is_on_this_host(const struct disruption_scope *scope, const struct reply *instance)
-{
-    struct address address;
-    const char *text = reply_field_text(instance, "address", "");
-    if (address_parse(text, &address, NULL) != 0)
-        return false;
-    if (host_is_loopback(text)) /* Every host has that address, but a file is on the server's. */
-        return reply_field_text(instance, "file", NULL) != NULL &&
-               host_is_loopback(strrchr(scope->host.items[0], '@') + 1);
-
-    const struct ip_endpoint at = ip_endpoint_of(!address.has_v4, address.has_v4 ? address.v4 : address.v6, 1);
-    return (address.has_v4 || address.has_v6) && socket_address_is_own(&at);
 }
 
 /* ── whether an instance works ── */
@@ -139,7 +148,7 @@ static const struct reply *owners_view(struct assessment *a, const struct reply 
 /* Returns whether the instance is up, and its port is not known to be closed. */
 static bool may_serve(struct assessment *a, const struct reply *instance)
 {
-    return is_up(instance) && !instance_port_is_closed(owners_view(a, instance), a->scope->is_server_here);
+    return is_up(instance) && !instance_port_is_closed(owners_view(a, instance), a->scope->selection.is_server_here);
 }
 
 static const char *describe_state(const struct reply *instance)
@@ -161,7 +170,7 @@ static const char *find_obstacle(struct assessment *a, const struct reply *liste
         return describe_state(instance);
     if (reply_field(instance, "probed") != NULL)
         return reply_field_is_true(instance, "probed") ? NULL : "no probe has passed since its drain";
-    if (instance_port_is_closed(instance, a->scope->is_server_here))
+    if (instance_port_is_closed(instance, a->scope->selection.is_server_here))
         return closed_port;
 
     screen_text(buf_separate(&a->out->unproven, ", "), a->service);
@@ -225,7 +234,7 @@ static const char *examine_released(struct assessment *a, const struct reply *li
     if (obstacle == NULL && check != NULL)
         obstacle = "its latest probe has failed";
     target->is_working = obstacle == NULL;
-    target->has_port = instance_port_init(&target->port, listed, a->scope->is_server_here);
+    target->has_port = instance_port_init(&target->port, listed, a->scope->selection.is_server_here);
     return obstacle;
 }
 
@@ -261,8 +270,16 @@ static void await_released(struct assessment *a, struct instance_subset targets)
 /* Names the command that ends the drain of this other instance. */
 static void note_drain(const struct assessment *a, struct example *out, const struct reply *instance)
 {
+    struct override group;
     CSTR_COPY(out->id, id_of(instance));
-    if (reply_field(instance, "host_drain") == NULL)
+    if (find_group_drain(instance, NULL, &group)) {
+        struct buf selection = {0};
+        override_print_target(&group, &selection);
+        snprintf(out->reason, sizeof(out->reason),
+                 "its %s is drained; to end that, run `rollcall drain --off --wait %s`",
+                 group.target == OVERRIDE_TAG ? "tag" : "region", buf_cstr(&selection));
+        buf_fini(&selection);
+    } else if (!has_host_drain(instance))
         snprintf(out->reason, sizeof(out->reason),
                  "it is drained; to end that, run `rollcall drain --off --wait %s %s`", a->service, id_of(instance));
     else
@@ -272,14 +289,23 @@ static void note_drain(const struct assessment *a, struct example *out, const st
                  reply_field_text(instance, "host_name", reply_field_text(instance, "address", "")));
 }
 
+/* Returns whether a drain remains when that of the selection has ended. */
+static bool has_other_drain(const struct cli_selection *selection, const struct reply *instance)
+{
+    struct override group;
+    bool ends_own_drain = selection_is_instance(selection) || selection->only != NULL;
+    if (reply_field_is_true(instance, "draining") && !ends_own_drain)
+        return true;
+    if (has_host_drain(instance) && !selection_is_whole_host(selection))
+        return true;
+    return find_group_drain(instance, selection, &group);
+}
+
 /* Awaits the service if the end of a drain could serve a target on the strength of a pass from before its restart. */
 static void await_new_probes(struct assessment *a, struct instance_subset targets)
 {
     for (size_t i = 0; i < targets.n; i++) {
-        bool has_own_drain = reply_field_is_true(targets.items[i], "draining");
-        bool has_host_drain = reply_field(targets.items[i], "host_drain") != NULL;
-        bool has_other_drain = a->scope->service == NULL ? has_own_drain : has_host_drain;
-        if (has_other_drain || !is_drained(targets.items[i]))
+        if (!disruption_is_drained(targets.items[i]) || has_other_drain(&a->scope->selection, targets.items[i]))
             continue;
         const struct reply *instance = owners_view(a, targets.items[i]);
         if (passes_checks(instance) && (uint64_t)reply_field_number(instance, "passed_ms", 0) > a->waited_ms) {
@@ -356,14 +382,14 @@ static const struct disruption_target *find_needed_target(const struct assessmen
 
 static bool selects_by_address(const struct assessment *a)
 {
-    return a->scope->is_self && a->scope->service != NULL;
+    return a->scope->selection.is_self && a->scope->selection.service != NULL;
 }
 
 static bool is_target(const struct assessment *a, const struct reply *instance)
 {
     const char *id = id_of(instance);
     return bsearch(&id, a->ids, a->n_ids, sizeof(*a->ids), cstr_compare_items) != NULL ||
-           (selects_by_address(a) && disruption_is_on_this_host(a->scope, instance));
+           (selects_by_address(a) && selection_is_on_this_host(&a->scope->selection, instance));
 }
 
 /* What the instances other than the targets have shown. */
@@ -381,7 +407,7 @@ static void examine_others(struct assessment *a, struct pager *listing, struct o
     for (const struct reply *instance; (!o->can_serve || o->tags.n > 0) && (instance = pager_next(listing)) != NULL;) {
         if (is_target(a, instance))
             continue;
-        if (is_drained(instance)) {
+        if (disruption_is_drained(instance)) {
             if (!reply_field_is_true(instance, "stopping"))
                 note_drain(a, &o->drained, instance);
             continue;
@@ -431,7 +457,7 @@ static void add_target(struct assessment *a, const struct reply *instance)
     target->is_up = is_up(instance);
     target->may_serve = a->question == DISRUPTION_MAY_DRAIN && may_serve(a, instance);
     target->has_own_drain = reply_field_is_true(instance, "draining");
-    if (is_drained(instance))
+    if (disruption_is_drained(instance))
         CSTR_COPY(target->failure, "it is drained");
     else
         a->out->n_undrained++;
@@ -453,7 +479,7 @@ static int fetch_target(struct assessment *a, const char *id, struct reply *out)
 
 static int fetch_targets(struct assessment *a, struct reply *out)
 {
-    if (selects_by_address(a))
+    if (selects_by_address(a) || a->n_ids > SINGLE_FETCHES_MAX)
         return fetch_target(a, NULL, out);
     int status = CLI_OK;
     for (size_t k = 0; k < a->n_ids && status == CLI_OK; k++)
@@ -473,17 +499,18 @@ static void judge_service(struct assessment *a, const struct reply *with_targets
         if (instance->type == REPLY_NULL || !is_target(a, instance))
             continue;
         add_target(a, instance);
-        if (a->question != DISRUPTION_IS_RELEASED || !is_drained(instance) || reply_field_is_true(instance, "stopping"))
+        if (a->question != DISRUPTION_IS_RELEASED || !disruption_is_drained(instance) ||
+            reply_field_is_true(instance, "stopping"))
             targets.items[targets.n++] = instance;
     }
 
-    bool has_left_host = a->scope->host.n > 0 && a->n_ids > 0 && a->out->n_targets == n_earlier;
+    bool has_left = !selection_is_instance(&a->scope->selection) && a->n_ids > 0 && a->out->n_targets == n_earlier;
     if (!match_exception(a)) {
         if (a->question == DISRUPTION_MAY_DRAIN)
             await_others(a, targets, listing);
         else if (a->question == DISRUPTION_MAY_RELEASE)
             await_new_probes(a, targets);
-        else if (has_left_host)
+        else if (has_left)
             add_awaited(a, a->ids[0], "it has just left");
         else
             await_released(a, targets);
@@ -529,7 +556,7 @@ static int assess_service(struct assessment *a, const char **ids, size_t n)
     return status;
 }
 
-/* ── hosts ── */
+/* ── hosts, tags and regions ── */
 
 static const char *service_of(const struct reply *item)
 {
@@ -550,31 +577,33 @@ static int await_lost_services(struct assessment *a, const struct reply *listing
 {
     struct override_host host;
     struct pager alerts;
-    if (override_host_parse(host_key_without_token(a->scope->host.items[0]), &host, NULL) != 0)
+    const struct host_keys *keys = &a->scope->selection.found.keys;
+    if (keys->n == 0 || override_host_parse(host_key_without_token(keys->items[0]), &host, NULL) != 0)
         return CLI_OK;
     cli_list(a->cli, (const char *const[]){"ALERTS"}, 1, &alerts);
     for (const struct reply *alert; (alert = pager_next(&alerts)) != NULL;) {
         const char *event = reply_field_text(alert, "event", "");
         a->service = service_of(alert);
         bool is_loss = strcmp(event, "crashed") == 0 || strcmp(event, "expired") == 0;
-        bool is_in_scope = cstr_list_contains(reply_field_text(alert, "address", ""), host.text) &&
-                           (a->scope->service == NULL || label_equal(a->scope->service, a->service));
+        bool is_in_scope =
+            cstr_list_contains(reply_field_text(alert, "address", ""), host.text) &&
+            (a->scope->selection.service == NULL || label_equal(a->scope->selection.service, a->service));
         if (is_loss && is_in_scope && !has_settled_instance(listing, a->service) && !match_exception(a))
             add_awaited(a, id_of(alert), event);
     }
     return cli_end_list(a->cli, "ALERTS", &alerts);
 }
 
-/* Judges a->service, whose targets are those in the listing of the host. */
-static int assess_on_host(struct assessment *a, const struct reply *listing)
+/* Judges a->service, whose targets are among the `n` instances. */
+static int assess_among(struct assessment *a, const struct reply *instances, size_t n)
 {
-    const char **ids = xcalloc(listing->n + 1, sizeof(*ids));
-    size_t n = 0;
-    for (size_t i = 0; i < listing->n; i++)
-        if (label_equal(service_of(&listing->items[i]), a->service))
-            ids[n++] = id_of(&listing->items[i]);
+    const char **ids = xcalloc(n + 1, sizeof(*ids));
+    size_t n_ids = 0;
+    for (size_t i = 0; i < n; i++)
+        if (label_equal(service_of(&instances[i]), a->service))
+            ids[n_ids++] = id_of(&instances[i]);
 
-    int status = assess_service(a, ids, n);
+    int status = assess_service(a, ids, n_ids);
     free(ids);
     return status;
 }
@@ -587,7 +616,7 @@ static bool has_service(const struct reply *listing, const char *service)
     return false;
 }
 
-/* Awaits the services in `taken_out` that the host lacks. It has `n_present` services. A drain that had no room for all
+/* Awaits the services in `taken_out` that the host or region lacks. It has `n_present` services. A drain that had no room for all
  * names gives only their number. */
 static void await_taken_out(struct assessment *a, const struct reply *listing, size_t n_present,
                             const struct reply *taken_out)
@@ -609,19 +638,21 @@ static void await_taken_out(struct assessment *a, const struct reply *listing, s
                    taken_out->n);
 }
 
-/* Judges the selected service of the host, or else each one. */
-static int assess_host(struct assessment *a)
+/* Judges the selected service of the host or the group, or else each one. */
+static int assess_selection(struct assessment *a)
 {
+    const struct cli_selection *selection = &a->scope->selection;
     struct reply listing;
     size_t n_services = 0;
-    int status = host_keys_list(a->cli, &a->scope->host, &listing);
-    if (status == CLI_OK && a->scope->service != NULL)
-        status = assess_on_host(a, &listing);
-    for (size_t i = 0; a->scope->service == NULL && i < listing.n && status == CLI_OK; i++) {
-        if (cstr_equal(a->service, service_of(&listing.items[i])))
-            continue;
-        a->service = service_of(&listing.items[i]);
-        status = assess_on_host(a, &listing);
+    int status = selection_list(a->cli, selection, &listing);
+    if (status == CLI_OK && selection->service != NULL)
+        status = assess_among(a, listing.items, listing.n);
+
+    for (size_t start = 0, end = 0; selection->service == NULL && start < listing.n && status == CLI_OK; start = end) {
+        a->service = service_of(&listing.items[start]);
+        while (end < listing.n && strcmp(service_of(&listing.items[end]), a->service) == 0)
+            end++;
+        status = assess_among(a, listing.items + start, end - start);
         n_services++;
     }
 
@@ -635,12 +666,12 @@ static int assess_host(struct assessment *a)
 
 static int assess(struct assessment a)
 {
-    const char *id = a.scope->id;
-    a.service = a.scope->service;
+    const char *id = a.scope->selection.instance.id;
+    a.service = a.scope->selection.service;
     a.waited_ms = clock_mono_ms() - a.scope->start_ms;
     *a.out = (struct disruption){.n_targets = 0};
 
-    int status = a.scope->host.n > 0 ? assess_host(&a) : assess_service(&a, &id, 1);
+    int status = selection_is_instance(&a.scope->selection) ? assess_service(&a, &id, 1) : assess_selection(&a);
     reply_fini(&a.nodes);
     free(a.is_unreachable);
     return status;

@@ -7,23 +7,19 @@
 
 #include "base/buf.h"
 #include "cli/cli.h"
-#include "cli/input/host.h"
+#include "cli/input/selection.h"
 #include "control/health/io/port_check.h"
 
 #define DISRUPTION_EXCEPTED_MAX 256
 
 /* Selects the targets: the instances to drain or to release. The strings are borrowed. */
 struct disruption_scope {
-    struct host_keys host;    /* none for one instance */
-    const char *service, *id; /* of that instance; with a host, NULL or its only service to select */
-    const char *name;         /* of the host, unless it is given by its address or is this one */
-    bool is_self;             /* The host is this one. */
+    struct cli_selection selection;
     bool is_forced;
     bool will_wait;                                /* The command has --wait, and no --force. */
-    bool is_server_here;                           /* The server runs on this host. */
     const char *excepted[DISRUPTION_EXCEPTED_MAX]; /* services to disregard */
     size_t n_excepted;
-    struct reply taken_out[HOST_KEYS_MAX]; /* for each key, the reply to HOST SERVICES */
+    struct reply taken_out[HOST_KEYS_MAX]; /* for each key of a host, or for a region, the reply to SERVICES */
     bool is_wary;      /* A drain has been undone, so a new instance may be in a crash loop, and must settle. */
     uint64_t start_ms; /* the clock_mono_ms at which the command began */
 };
@@ -73,8 +69,8 @@ int disruption_assess(struct cli *cli, const struct disruption_scope *scope, enu
  * count as they were `before`. If that is empty, nothing is awaited. */
 int disruption_reassess(struct cli *cli, const struct disruption_scope *scope, const struct disruption *before,
                         struct disruption *out);
-/* Returns whether an item of a listing has an address of this host, whichever token or file it comes from. */
-bool disruption_is_on_this_host(const struct disruption_scope *scope, const struct reply *instance);
+/* Returns whether an item of a listing has a drain of any kind. */
+bool disruption_is_drained(const struct reply *instance);
 bool disruption_is_excepted(const struct disruption_scope *scope, const char *service);
 /* Returns the target, or NULL. */
 struct disruption_target *disruption_find_target(const struct disruption *d, const char *service, const char *id);

@@ -72,6 +72,19 @@ int service_operand_parse(struct cli *cli, const char *text, struct service_oper
     return CLI_OK;
 }
 
+bool service_operand_split(const struct cli *cli, const char *text, struct service_operand *out)
+{
+    struct service_operand split = {.is_dns_name = true};
+    char relative[sizeof(split.name)];
+    if (strlen(text) >= sizeof(relative) || address_is_ip(text))
+        return false;
+    split_relative(strcpy(relative, text), &split);
+    if (stored_service_name_check(split.name, NULL) != 0 || !service_is_registered(cli, split.name))
+        return false;
+    *out = split;
+    return true;
+}
+
 int service_operand_shorten(struct cli *cli, char *text)
 {
     struct service_operand service;

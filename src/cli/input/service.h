@@ -15,6 +15,9 @@ struct service_operand {
 /* Splits "[all.|peers.][LABEL.]SERVICE.DOMAIN" or "_SERVICE._tcp.DOMAIN", with or without the final dot. Any other
  * text, and the exact name of a registered service, is taken as a service name, which is not validated. */
 int service_operand_parse(struct cli *cli, const char *text, struct service_operand *out);
+/* Splits a name without its domain, such as v1.web. Returns false, and leaves `out` as it is, unless that service has
+ * instances. */
+bool service_operand_split(const struct cli *cli, const char *text, struct service_operand *out);
 /* For a command that applies to a whole service: replaces a DNS name in `text` with the shorter name of its service.
  * Rejects the name of a tag or an instance. */
 int service_operand_shorten(struct cli *cli, char *text);

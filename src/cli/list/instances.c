@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/duration.h"
+#include "cli/list/steering.h"
 #include "model/registry/served.h"
 
 static void write_endpoint(const struct reply *i, struct buf *out)
@@ -39,7 +40,9 @@ static void write_weight(const struct reply *i, struct buf *out)
     long long weight = reply_field_number(i, "weight", 1);
     long long priority = reply_field_number(i, "override_priority", -1);
     buf_printf(out, "%lld", (long long)reply_field_number(i, "override_weight", weight));
-    if (priority >= 0)
+    if (reply_field_is_true(i, "by_share"))
+        buf_puts(out, " (by share)");
+    else if (priority >= 0)
         buf_printf(out, " (overrides %lld; priority %lld)", weight, priority);
 }
 
@@ -131,13 +134,16 @@ static void write_regions(const struct reply *regions, struct buf *out)
     list_end_table(&t, out);
 }
 
-/* Asks the server for the service's overrides, and adds a line if its answer mode is overridden. */
-static void write_answer_override(const struct cli *cli, const char *service, struct buf *out)
+/* Asks the server for the service's overrides, and adds lines for its answer mode, its share and the drains. */
+static void write_overrides(const struct cli *cli, const char *service, const struct packed_list *instances,
+                            struct buf *out)
 {
+    struct steering_lines steering = {.max = LIST_STEERING_MAX};
     struct pager overrides;
     cli_list(cli, (const char *const[]){"OVERRIDE", service}, 2, &overrides);
     for (const struct reply *item; (item = pager_next(&overrides)) != NULL;) {
         const char *answer = reply_field_text(item, "answer", NULL);
+        steering_add(&steering, item);
         if (answer == NULL)
             continue;
         buf_puts(out, "\nanswer: ");
@@ -145,6 +151,12 @@ static void write_answer_override(const struct cli *cli, const char *service, st
         buf_puts(out, " (overrides the configuration)\n");
     }
     connection_finish(cli, &overrides);
+
+    for (size_t i = 0; i < instances->n && steering.n <= steering.max; i++)
+        steering_add_instance(&steering, packed_get(instances, i));
+    if (steering.n > 0)
+        buf_putc(out, '\n');
+    steering_end(&steering, out);
 }
 
 void list_write_instances(const struct cli *cli, const char *service, const struct packed_list *list, bool is_cluster,
@@ -184,7 +196,7 @@ void list_write_instances(const struct cli *cli, const char *service, const stru
     }
     list_end_table(&t, out);
 
-    write_answer_override(cli, service, out);
+    write_overrides(cli, service, list, out);
     list_write_checks(list, has_all_checks, out);
     list_write_findings(list, out);
     list_write_unchecked(list, out);

@@ -5,13 +5,16 @@
 #include "cli/cli.h"
 #include "cli/packed.h"
 
+#define LIST_STEERING_MAX 20 /* the drains and shares that are shown below a table */
+
 void list_write_services(const struct packed_list *services, struct buf *out);
-/* Writes the table of a service's instances, followed by any override of its answer mode, the check results and the
+/* Writes the table of a service's instances, followed by its answer mode, drains and share, the check results and the
  * regions; two further requests fetch these details. Adds the columns REGION and SOURCE if any instance has one, and a
  * NODE column with the lease owner in a cluster. */
 void list_write_instances(const struct cli *cli, const char *service, const struct packed_list *list, bool is_cluster,
                           bool has_all_checks, struct buf *out);
-void list_write_host(const struct packed_list *instances, struct buf *out);
+/* Writes the table of the instances that a selection covers, followed by their drains. */
+void list_write_selection(const struct packed_list *instances, struct buf *out);
 void list_write_overrides(const struct packed_list *overrides, struct buf *out);
 
 /* ── shared by the tables ── */

@@ -17,13 +17,16 @@
 #include "base/text/cstr.h"
 #include "base/text/utf8.h"
 #include "cli/status/cluster_status.h"
+#include "cli/list/steering.h"
 #include "client/cmdline/screen.h"
 #include "model/registry/kv.h"
 #include "model/spec/spec.h"
 
 #define COLUMNS        80
 #define LABEL_WIDTH    11
+#define LABEL_INDENT   "           "
 #define ALERTS_SHOWN   4
+#define STEERING_SHOWN 4
 #define WARNINGS_SHOWN 4
 #define VALUE_MAX      256
 #define ELLIPSIS       "..."
@@ -36,6 +39,7 @@ struct summary {
     struct reply nodes, alerts; /* lists; the latter has only those that are shown */
     struct kv alerted; /* by folded name, the services with an alert; the mark is the health that the worst implies */
     uint64_t n_listed, n_vanished, n_by_health[N_HEALTHS];
+    struct steering_lines steering;
     size_t n_warnings;
     struct buf line; /* the line that is being written */
     struct buf *out;
@@ -186,6 +190,17 @@ static void write_instances(struct summary *s)
     end_line(s);
 }
 
+/* These lines are not cut, because the reason comes last. */
+static void write_steering(struct summary *s)
+{
+    if (s->steering.n > 0) {
+        begin_line(s, "steering");
+        buf_printf(&s->line, "%zu %s", s->steering.n, s->steering.n == 1 ? "drain or share" : "drains or shares");
+        end_line(s);
+    }
+    steering_end(&s->steering, s->out);
+}
+
 /* ── alerts and warnings ── */
 
 /* Writes a line such as "service_down web: web-1 has crashed". */
@@ -296,13 +311,19 @@ static void add_vanished(struct summary *s, struct reply *service)
     s->n_vanished++;
 }
 
+static void add_override(struct summary *s, struct reply *item)
+{
+    steering_add(&s->steering, item);
+}
+
 /* Uses one connection, because each new one would wait again for a server that is down. Returns false if it fails. */
 static bool fetch_details(struct summary *s, const struct cli *cli)
 {
     static const struct {
         const char *command;
         void (*add)(struct summary *s, struct reply *item);
-    } requests[] = {{"NODES", add_node}, {"ALERTS", add_alert}, {"LIST", add_service}, {"EXPLAIN", add_vanished}};
+    } requests[] = {{"NODES", add_node},       {"ALERTS", add_alert},      {"LIST", add_service},
+                    {"EXPLAIN", add_vanished}, {"OVERRIDE", add_override}, {"DRAINS", add_override}};
     struct client c;
     struct err e;
     client_init(&c, &cli->client);
@@ -320,7 +341,7 @@ static bool fetch_details(struct summary *s, const struct cli *cli)
 
 void status_summary_write(const struct cli *cli, const char *info, struct buf *out)
 {
-    struct summary s = {.info = info, .out = out};
+    struct summary s = {.info = info, .steering = {.max = STEERING_SHOWN, .indent = LABEL_INDENT}, .out = out};
     kv_init(&s.alerted);
     bool has_details = fetch_details(&s, cli);
     write_server(&s, cli);
@@ -330,6 +351,7 @@ void status_summary_write(const struct cli *cli, const char *info, struct buf *o
     write_listener(&s, "http", "http_listen");
     write_services(&s);
     write_instances(&s);
+    write_steering(&s);
     write_alerts(&s);
 
     if (!has_details)

@@ -9,9 +9,27 @@
 #include "model/access/access.h"
 #include "model/registry/token/token.h"
 
-/* Fills in the request that undoes an item, and returns its length, or 0 for an unknown kind. */
-static size_t undo_request(const struct reply *item, const char *argv[4])
+#define UNDO_ARGC_MAX 6
+
+/* FORCE makes it succeed even if someone else has just undone the item. */
+static size_t undo_group_request(const struct reply *item, const char *argv[UNDO_ARGC_MAX])
 {
+    const char *tag = reply_field_text(item, "tag", NULL);
+    argv[0] = "GROUP";
+    argv[1] = reply_field_text(item, "service", "*");
+    argv[2] = tag != NULL ? "TAG" : "REGION";
+    argv[3] = reply_field_text(item, "region", tag);
+    argv[4] = reply_field(item, "share") != NULL ? "RESET" : "OFF";
+    argv[5] = "FORCE";
+    return UNDO_ARGC_MAX;
+}
+
+/* Fills in the request that undoes an item, and returns its length, or 0 for an unknown kind. */
+static size_t undo_request(const struct reply *item, const char *argv[UNDO_ARGC_MAX])
+{
+    if (reply_field(item, "tag") != NULL || reply_field(item, "region") != NULL)
+        return undo_group_request(item, argv);
+
     static const struct {
         const char *kind, *command, *last;
     } rows[] = {
@@ -46,7 +64,7 @@ static int undo_all(struct cli *cli, const struct reply *items)
     struct client c;
     int status = cli_open(cli, &c);
     for (size_t i = 0; i < items->n && status == CLI_OK; i++) {
-        const char *argv[4];
+        const char *argv[UNDO_ARGC_MAX];
         struct reply reply;
         size_t n = undo_request(&items->items[i], argv);
         if (n == 0)

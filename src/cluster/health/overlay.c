@@ -322,10 +322,10 @@ static struct verdict best_verdict(const struct overlay *o, const struct instanc
     return r != NULL ? r->verdict : NO_VERDICT;
 }
 
-/* Gives the instance the best verdict on this node only. Does nothing if its host is drained. */
+/* Gives the instance the best verdict on this node only. Does nothing in STATE_MAINTENANCE. */
 static void apply_verdict(struct overlay *o, const struct instance *i)
 {
-    if (i->is_host_drained)
+    if (i->maintenance != 0)
         return;
     struct event ev = {.type = EVENT_OVERLAY, .service = i->service->name, .id = i->spec->id};
     ev.u.overlay = verdict_with(i, best_verdict(o, i));

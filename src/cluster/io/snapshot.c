@@ -146,12 +146,14 @@ static bool collect_service(struct local_snapshot *s)
 static void collect_instance(struct local_snapshot *s, const struct instance *i)
 {
     const struct verdict v = instance_own_verdict(i);
+    const char *note = i->drain_note != NULL ? arena_copy(&s->names, i->drain_note, strlen(i->drain_note)) : NULL;
     const struct sqlite_copy_row row = {.service = s->service,
                                         .spec = spec_ref(i->spec),
                                         .state = v.state,
                                         .finding = v.finding,
                                         .evidence = v.evidence,
-                                        .drains = i->drains};
+                                        .drains = i->drains,
+                                        .drain_note = note};
     buf_append(&s->rows, &row, sizeof(row));
 }
 

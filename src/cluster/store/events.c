@@ -120,6 +120,7 @@ static void apply_instance(struct cluster_store *s, struct key *k, const struct 
         .evidence = r->evidence,
         .health_reason = r->health_reason,
         .drains = r->drains,
+        .drain_note = r->drain_note,
         .has_passed = r->has_passed,
         .reason = (uint8_t)txn->last.reason,
     };

@@ -21,6 +21,7 @@ void item_free(struct item *i)
     list_remove(&i->link);
     spec_unref(i->record.spec);
     free(i->health_reason);
+    free(i->drain_note);
     free(i->actor);
     free(i->setting);
     free(i->text);

@@ -79,7 +79,10 @@ static struct item *item_for_path(enum store_update_kind kind, const char *path,
     if (r->actor != NULL)
         i->actor = actor_copy(r->actor);
     i->health_reason = check_output_copy(r->health_reason);
+    if (r->drain_note != NULL)
+        i->drain_note = xstrdup(r->drain_note);
     i->record = *r;
+    i->record.drain_note = i->drain_note;
     i->record.health_reason = i->health_reason;
     i->record.actor = i->actor;
     if (r->spec != NULL)

@@ -12,6 +12,7 @@ struct item {
     struct cluster_store *store; /* Set only for requests proxied to another node. */
     struct fair_share *share;    /* The share of cluster_store.proxy_slots that such a request uses, or NULL. */
     char *text;                  /* Owned: the record's names, a setting's path, a peer's error message, or NULL. */
+    char *drain_note;            /* Owned storage for that of the record. */
     char *health_reason;         /* Owned storage for the record's health check failure message. */
     struct actor *actor;         /* Owned copy of the actor of a write or a record, or NULL. */
     struct registry_setting *setting; /* Owned storage for the record's setting, or NULL. */

@@ -60,7 +60,7 @@ void host_reports_remove(struct host_reports *all, const struct reporter *from);
 /* Applies a saved value, or a deletion if `len` is 0. Ignores an invalid one. `key` lacks HOST_REPORT_KEY. */
 void host_reports_load(struct host_reports *all, const char *key, const char *value, size_t len);
 
-/* Gets the text that is saved for the key of a host's drain, or "". It outlasts the drain. */
+/* Gets the text that is saved for the drain of a host or a region, or "". It outlasts the drain. */
 const char *host_reports_awaited(const struct host_reports *all, const char *host);
 /* Replaces that text, or deletes it if `text` is "". */
 void host_reports_set_awaited(struct host_reports *all, const char *host, const char *text);

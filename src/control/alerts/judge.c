@@ -21,6 +21,7 @@
 #include "control/alerts/tracker.h"
 #include "model/spec/attribute.h"
 
+#define NEVER_HEALTHY       "no instance has become healthy"
 #define REASON_MAX          (CHECKS_REASON_MAX + SOURCE_MAX) /* holds check output or the description of a crash */
 #define ALLOWANCES_PER_TICK 500
 /* A name that serves only critical instances may be riding out a short overload, so it pages only after this time. */
@@ -363,6 +364,23 @@ static void judge_count(struct alert_tracker *tracker, const struct occasion *o)
 
 /* ── services ── */
 
+/* Returns the drain of a tag that keeps an instance out of an empty name, or NULL. Such a drain outlasts a rollback, and
+ * takes a later release that reuses the tag. The drain of a host, a region or an instance is an intended gap. */
+static const struct override *find_emptying_drain(const struct service *s)
+{
+    if (s->n_healthy > 0 || s->by_state[STATE_MAINTENANCE] == 0)
+        return NULL;
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
+        struct instance_drains drains;
+        if (i->maintenance != MAINTENANCE_TAG || i->drains != 0)
+            continue;
+        instance_list_drains(i, &drains);
+        if (drains.n > 0)
+            return drains.items[0];
+    }
+    return NULL;
+}
+
 static struct service_facts gather_facts(const struct alert_table *table, const struct occasion *o, bool was_down)
 {
     const struct service *s = o->service;
@@ -375,6 +393,7 @@ static struct service_facts gather_facts(const struct alert_table *table, const 
         .has_abandoned_start = o->has_abandoned_start,
         .is_overdue = o->is_verdict_overdue,
     };
+    f.has_failure |= find_emptying_drain(s) != NULL;
     if (group == NULL)
         return f;
 
@@ -469,7 +488,24 @@ static const char *outage_reason(const struct alert_group *group, const struct o
     else if (shortage != NULL)
         alert_describe(shortage, out, REASON_MAX);
     else
-        return "no instance has become healthy";
+        return NEVER_HEALTHY;
+    return out;
+}
+
+/* Adds the drain of a tag to the reason for an outage, if that keeps the name empty. */
+static const char *add_emptying_drain(const struct service *s, const char *reason, char out[REASON_MAX])
+{
+    const struct override *drain = find_emptying_drain(s);
+    if (drain == NULL)
+        return reason;
+    struct buf text = {0};
+    buf_printf(&text, "the tag %s is drained", drain->group);
+    if (drain->reason[0] != '\0')
+        buf_printf(&text, " (%s)", drain->reason);
+    if (strcmp(reason, NEVER_HEALTHY) != 0)
+        buf_printf(&text, "; %s", reason);
+    snprintf(out, REASON_MAX, "%s", buf_cstr(&text));
+    buf_fini(&text);
     return out;
 }
 
@@ -494,7 +530,7 @@ void judge_service(struct alert_tracker *tracker, const struct occasion *o)
     if (update.event.kind == ALERT_SERVICE_DOWN)
         update.event.severity = SEVERITY_CRITICAL;
     if (update.event.kind == ALERT_SERVICE_DOWN && !is_raised(alert)) /* Later failures do not raise it again. */
-        update.event.reason = outage_reason(group, o, reason);
+        update.event.reason = add_emptying_drain(o->service, outage_reason(group, o, reason), reason);
     update.spec = o->spec;
     update.is_unregistered = o->service->n_registered == 0;
     update.is_automatic_removal = o->is_automatic_removal;
@@ -545,11 +581,13 @@ void alert_tracker_note_failure(struct alert_tracker *tracker, const struct inst
     describe_failure(i->spec, reason, failure);
     set_allowance_reason(allowance_of_name(&tracker->allowances, ALLOWANCE_OUTAGE, service, ""), failure);
     if (is_raised(outage))
-        alerts_set_reason(outage, failure);
+        alerts_set_reason(outage, add_emptying_drain(i->service, failure, failure));
 }
 
 void alert_tracker_change(struct alert_tracker *tracker, const struct registry_change *change, uint64_t wall_us)
 {
+    if (change->is_reweighted)
+        return;
     bool has_expired_in_maintenance = change->kind == CHANGE_EXPIRED && change->old_state == STATE_MAINTENANCE;
     struct occasion o = {
         .service = change->service,

@@ -4,7 +4,11 @@
  *
  *     {"service": "web", "id": "a", "weight": 7, "priority": 2}
  *     {"service": "web", "answer": "balanced"}
- *     {"host": "10.0.0.5", "reason": "kernel update"}
+ *     {"host": "10.0.0.5", "reason": "kernel update", "author": "ops", "time_us": 1798761600000000}
+ *     {"service": "web", "tag": "canary", "share": 10}
+ *     {"region": "eu"}
+ *
+ * The list "drains" has the same form, and says who has drained the instances that are marked as draining, and why.
  *
  * It lists each stored token with the hash of its secret:
  *
@@ -17,6 +21,7 @@
 #include <string.h>
 
 #include "base/text/cstr.h"
+#include "base/text/number.h"
 #include "base/text/utf8.h"
 #include "base/xalloc.h"
 #include "model/access/access.h"
@@ -101,7 +106,8 @@ bool backup_fit_text(struct decoder *d, struct definition *def)
 }
 
 struct override_fields {
-    struct field_value service, id, host, weight, priority, answer, reason;
+    struct field_value service, id, host, tag, region, weight, priority, answer, share, draining, reason, author,
+        time_us;
 };
 
 #define AT(member) .arg = offsetof(struct override_fields, member)
@@ -109,7 +115,10 @@ static const struct field override_rows[] = {
     {"service", FIELD_STRING, AT(service)},   {"id", FIELD_STRING, AT(id)},
     {"host", FIELD_STRING, AT(host)},         {"weight", FIELD_NUMBER, AT(weight)},
     {"priority", FIELD_NUMBER, AT(priority)}, {"answer", FIELD_STRING, AT(answer)},
-    {"reason", FIELD_STRING, AT(reason)},
+    {"reason", FIELD_STRING, AT(reason)},     {"tag", FIELD_STRING, AT(tag)},
+    {"region", FIELD_STRING, AT(region)},     {"share", FIELD_NUMBER, AT(share)},
+    {"draining", FIELD_FLAG, AT(draining)},   {"author", FIELD_STRING, AT(author)},
+    {"time_us", FIELD_NUMBER, AT(time_us)},
 };
 static const struct field_table override_table = {"an override", override_rows, ARRAY_LEN(override_rows)};
 
@@ -122,12 +131,25 @@ static int read_override(struct decoder *d, const struct json_pos *p, struct ove
         return rc;
     bool is_for_host = f.host.text != NULL && f.service.text == NULL && f.id.text == NULL;
     bool is_for_service = f.host.text == NULL && f.service.text != NULL;
-    if (!is_for_host && !is_for_service)
-        return decoder_error(d, p, "expected either \"service\", with or without \"id\", or \"host\"");
+    bool is_for_region = f.host.text == NULL && f.region.text != NULL;
+    if (!is_for_host && !is_for_service && !is_for_region)
+        return decoder_error(d, p, "expected either \"service\", with or without \"id\", or \"host\" or \"region\"");
     if (f.reason.text != NULL && strlen(f.reason.text) > OVERRIDE_REASON_MAX)
         shorten_text(d, &f.reason.pos, &f.reason.text);
-    const struct override_request q = {
-        .weight = f.weight.text, .priority = f.priority.text, .answer = f.answer.text, .reason = f.reason.text};
+    uint64_t time_us = 0;
+    if (f.time_us.text != NULL && !number_parse(f.time_us.text, 0, UINT64_MAX, &time_us))
+        return decoder_error(d, &f.time_us.pos, "expected the microseconds since 1970");
+
+    const struct override_request q = {.weight = f.weight.text,
+                                       .priority = f.priority.text,
+                                       .answer = f.answer.text,
+                                       .reason = f.reason.text,
+                                       .tag = f.tag.text,
+                                       .region = f.region.text,
+                                       .share = f.share.text,
+                                       .origin = {.author = f.author.text, .time_s = time_us / 1000000},
+                                       .is_share = f.share.text != NULL,
+                                       .is_instance_drain = f.draining.text != NULL};
     struct err cause;
     if (override_parse(f.service.text, is_for_host ? f.host.text : f.id.text, &q, out, &cause) != 0)
         return decoder_error(d, p, "%s", cause.text);
@@ -135,17 +157,17 @@ static int read_override(struct decoder *d, const struct json_pos *p, struct ove
 }
 
 int backup_read_overrides(struct decoder *d, const struct json_pos *list, const struct service_file_options *o,
-                          struct service_file *file)
+                          struct override **items, size_t *n_items)
 {
     size_t n = json_array_size(list->value);
     if (!json_is_array(list->value) || n > BACKUP_OVERRIDES_MAX)
         return decoder_error(d, list, "expected a list of at most %d overrides", BACKUP_OVERRIDES_MAX);
-    file->overrides = xcalloc(n, sizeof(*file->overrides));
+    *items = xcalloc(n, sizeof(**items));
     struct json_pos_iter iter = json_pos_iter(list);
     for (struct json_pos p; json_pos_next(&iter, &p);) {
-        int rc = read_override(d, &p, &file->overrides[file->n_overrides]);
+        int rc = read_override(d, &p, &(*items)[*n_items]);
         if (rc == 0)
-            file->n_overrides++;
+            (*n_items)++;
         else if (backup_skip_invalid(d, o, "override", p.value, rc) != 0)
             return rc;
     }

@@ -13,9 +13,9 @@ int backup_check_version(struct decoder *d, const struct field_value *v, void *t
 /* Releases up to 2.0 wrote U+FFFD for each byte that was not UTF-8, so their text can exceed its limit. This gives
  * the attributes their original length, with a warning. Returns whether any has changed. */
 bool backup_fit_text(struct decoder *d, struct definition *def);
-/* Decodes the list "overrides" at `list` into `file`. */
+/* Decodes the list "overrides" or "drains" at `list` into a new array. */
 int backup_read_overrides(struct decoder *d, const struct json_pos *list, const struct service_file_options *o,
-                          struct service_file *file) MUST_CHECK;
+                          struct override **items, size_t *n_items) MUST_CHECK;
 /* Decodes the list "tokens" at `list` into `file`. */
 int backup_read_tokens(struct decoder *d, const struct json_pos *list, const struct service_file_options *o,
                        struct service_file *file) MUST_CHECK;

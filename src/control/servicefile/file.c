@@ -557,9 +557,18 @@ static int read_overrides(struct decoder *d, const struct field_value *v, void *
 {
     struct service_reader *r = reader;
     if (r->options->allows_overrides)
-        return backup_read_overrides(d, &v->pos, r->options, r->file);
+        return backup_read_overrides(d, &v->pos, r->options, &r->file->overrides, &r->file->n_overrides);
     json_pos_warn(&d->text, &v->pos, "a service file cannot set overrides; use `rollcall restore`");
     return 0;
+}
+
+/* Reads the "drains" of a backup, which only add to the member "draining" of its instances. */
+static int read_drains(struct decoder *d, const struct field_value *v, void *reader)
+{
+    struct service_reader *r = reader;
+    if (!r->options->allows_overrides)
+        return 0;
+    return backup_read_overrides(d, &v->pos, r->options, &r->file->drains, &r->file->n_drains);
 }
 
 static int read_tokens(struct decoder *d, const struct field_value *v, void *reader)
@@ -594,6 +603,7 @@ static const struct field file_rows[] = {
     {"services", FIELD_ANY, .store = read_services},
     {"backup", FIELD_OBJECT, .members = &backup_table, .hint = "{\"version\": 1, \"registry\": ID, \"time\": TIME}"},
     {"overrides", FIELD_ANY, .store = read_overrides},
+    {"drains", FIELD_ANY, .store = read_drains},
     {"tokens", FIELD_ANY, .store = read_tokens},
     {"settings", FIELD_STRING, .store = read_settings},
 };
@@ -811,6 +821,7 @@ void service_file_fini(struct service_file *f)
     }
     free(f->items);
     free(f->overrides);
+    free(f->drains);
     free(f->tokens);
     free(f->settings);
     *f = (struct service_file){.n = 0};

@@ -71,12 +71,16 @@ libregistry_a_SOURCES = \
 	src/model/registry/names.h \
 	src/model/registry/override/apply.c \
 	src/model/registry/override/apply.h \
+	src/model/registry/override/encoding.c \
 	src/model/registry/override/format.c \
 	src/model/registry/override/handler.c \
 	src/model/registry/override/host.c \
 	src/model/registry/override/lookup.c \
 	src/model/registry/override/override.h \
 	src/model/registry/override/request.c \
+	src/model/registry/override/selection.c \
+	src/model/registry/override/share.c \
+	src/model/registry/override/show.c \
 	src/model/registry/policy.c \
 	src/model/registry/policy.h \
 	src/model/registry/port_set.c \

@@ -45,6 +45,20 @@ struct registry_change *change_add_local(struct registry *r, struct effects *out
     return change;
 }
 
+void change_add_reweighted(struct registry *r, struct effects *out, struct entry *e)
+{
+    effects_add(out, EFFECT_CHANGE)->u.change = (struct registry_change){.kind = CHANGE_OVERRIDDEN,
+                                                                         .service = e->pub.service,
+                                                                         .instance = &e->pub,
+                                                                         .old_spec = e->pub.spec,
+                                                                         .new_spec = e->pub.spec,
+                                                                         .old_state = e->pub.verdict.state,
+                                                                         .new_state = e->pub.verdict.state,
+                                                                         .revision = r->revision,
+                                                                         .is_quiet = true,
+                                                                         .is_reweighted = true};
+}
+
 void registry_count_quiet_change(struct registry *r)
 {
     r->counts.quiet_changes++;

@@ -17,6 +17,9 @@ struct registry_change *change_add(struct registry *r, struct effects *out, stru
  * store's. */
 struct registry_change *change_add_local(struct registry *r, struct effects *out, struct entry *e,
                                          enum change_kind kind, enum instance_state old);
+/* Reports that a share has changed the weight or the priority of an instance. Watchers have seen the change that has
+ * caused that, so it is quiet and no revision changes. */
+void change_add_reweighted(struct registry *r, struct effects *out, struct entry *e);
 /* Appends an EFFECT_CHANGE for a service as a whole, and returns it. The revision does not advance. */
 struct registry_change *service_changed(struct registry *r, struct service_entry *s, enum change_kind kind,
                                         struct effects *out);

@@ -45,6 +45,7 @@ struct registry_change {
     uint64_t revision;
     /* Not reported to watchers, for example an ownership change or a change that EFFECT_GAP covers. */
     bool is_quiet;
+    bool is_reweighted;    /* It is quiet, and a share has only changed the instance's weight or priority. */
     bool is_for_scheduler; /* Only which node probes has changed, which no client sees. */
     bool has_new_finding;  /* The grade or the served addresses may have changed, even if the state has not. */
     bool is_removed;       /* The instance is no longer registered. */

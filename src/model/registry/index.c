@@ -111,6 +111,10 @@ static void set_entry(struct registry *r, struct instance *i, bool is_member)
     set_name(r, spec_meta(spec, META_NODE), i, is_member);
     set_name(r, attribute_text(spec, ATTRIBUTE_HOST_NAME), i, is_member);
     set_name(r, attribute_text(spec, ATTRIBUTE_CLIENT), i, is_member);
+
+    struct override_host agent;
+    if (spec_agent_host(spec, &agent))
+        set_name(r, agent.text, i, is_member);
 }
 
 void index_add(struct registry *r, struct entry *e)
@@ -178,6 +182,30 @@ struct instance *index_next_on_host(const struct registry *r, const struct overr
     for (size_t k = after != NULL ? count_until(b, position_of(after)) : 0; b != NULL && k < b->n; k++)
         if (override_host_has(host, b->items[k]))
             return b->items[k];
+    return NULL;
+}
+
+/* Returns the instance that follows `after` in the service, or the first one if that is NULL. */
+static struct instance *next_in_service(const struct service *s, const struct instance *after)
+{
+    struct list *next = after != NULL ? after->link.next : s->ordered.next;
+    return next != &s->ordered ? CONTAINER_OF(next, struct instance, link) : NULL;
+}
+
+struct instance *index_next_in_group(const struct registry *r, const struct override *group,
+                                     const struct instance *after)
+{
+    const struct list *at = after != NULL ? &const_service_entry_of(after->service)->link : r->order.next;
+    for (; at != &r->order; at = at->next) {
+        const struct service *s = &CONTAINER_OF((uintptr_t)at, struct service_entry, link)->pub;
+        bool is_selected = group->service[0] == '\0' || strcmp(group->service, s->folded) == 0;
+        if (!is_selected)
+            continue;
+        for (struct instance *i = next_in_service(s, after); i != NULL; i = next_in_service(s, i))
+            if (override_group_has(group, i))
+                return i;
+        after = NULL;
+    }
     return NULL;
 }
 

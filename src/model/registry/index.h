@@ -19,6 +19,10 @@ void index_free(struct registry *r);
 struct instance *index_next_on_host(const struct registry *r, const struct override_host *host,
                                     const struct instance *after);
 
+/* The same for override_group_has. A whole iteration visits every service once. */
+struct instance *index_next_in_group(const struct registry *r, const struct override *group,
+                                     const struct instance *after);
+
 /* registry_walk_service and registry_walk_instance for a limited cursor. */
 struct service *index_walk_service(struct registry_cursor *c);
 struct instance *index_walk_instance(struct registry_cursor *c);

@@ -46,7 +46,9 @@ struct registry {
     struct setting_table settings;
     uint32_t n_dirty_overrides;              /* Changes of overrides since overrides_apply last completed. */
     struct override dirty_override;          /* The last of them. */
-    bool has_dirty_host;                     /* One of them is the drain of a host. */
+    bool has_dirty_drain;                    /* One of them is a drain. */
+    bool has_had_group_drain;                /* Until a tag or a region is drained, no instance needs those lookups. */
+    struct list reweighing;                  /* The services whose shares overrides_apply has to apply again. */
     struct list dead_entries, dead_services; /* Freed by the next step, as effects may point to them. */
     struct instance_spec *dead_spec;         /* The one spec that this step replaced or removed, or NULL. */
     struct effect discarded_reply;           /* Scratch space for replies that the caller did not request. */
@@ -61,7 +63,7 @@ struct registry {
     const char *node;                         /* From registry_set_host, like `addresses`; NULL until then. */
     const struct buf *addresses;
     const struct node_list *nodes; /* See registry_set_nodes. */
-    const struct regions *regions; /* See registry_set_regions. */
+    struct registry_regions regions;
 };
 
 #endif

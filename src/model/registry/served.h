@@ -85,7 +85,7 @@ bool instance_is_named(const struct instance *i);
  * changes, and with 1 afterwards. */
 void service_count_grade(const struct instance *i, int change);
 /* For the registry: brings the choice of the service's name up to date with its tally. That costs a pass over the
- * service only if it seems overloaded and n_at_up_priority is 0. */
+ * service only if it seems overloaded and n_at_up_priority is 0. A share is applied again later. */
 struct registry;
 void service_choose(struct registry *r, struct service *s);
 
@@ -96,8 +96,10 @@ static inline bool service_falls_back(const struct service *s, uint32_t n_served
     return n_served == 0 && s->policy.on_empty == ON_EMPTY_ALL;
 }
 
-/* Returns the weight of the instance's SRV records before they are scaled: an override, or else its warning weight in
- * the warning state, or else its registered weight. It is at least 1. */
+/* Returns the weight from which a share starts: an override, or else the instance's warning weight in the warning
+ * state, or else its registered weight. It is at least 1. */
+uint16_t instance_unshared_weight(const struct instance *i);
+/* Returns the weight of the instance's SRV records before they are scaled: that, unless its service has a share. */
 uint16_t instance_srv_weight(const struct instance *i);
 
 #endif

@@ -147,7 +147,7 @@ static void switch_regions(struct publisher *p, struct snapshot *snap)
     }
     bool is_renumbered = !regions_have_same_numbers(p->regions, snap->regions);
     p->regions = snap->regions;
-    registry_set_regions(p->registry, p->regions);
+    registry_set_regions(p->registry, (struct registry_regions){p->regions, regions_of_spec, regions_name});
     MAP_FOR_EACH (struct pub_name, n, &p->names, node) {
         if (is_renumbered)
             pub_regions_reset(p, n);

@@ -190,7 +190,7 @@ static void set_policy(struct member_list *list, const struct service *s)
     memcpy(list->failover, policy->failover, sizeof(list->failover));
     list->max_answers = policy->max_answers;
     list->answer = service_answer_mode(s);
-    list->order = policy->order;
+    list->order = service_answer_order(s);
     list->is_hidden = s->is_hidden;
     list->served = pub_served_members(list, s);
 }

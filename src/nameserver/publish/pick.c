@@ -150,7 +150,7 @@ static void collect_regional(struct publisher *p, struct candidates *c, const st
 static uint64_t pick_slot(struct publisher *p, const struct candidates *c)
 {
     uint64_t slots = c->sum / c->divisor;
-    enum answer_order order = c->service->policy.order;
+    enum answer_order order = service_answer_order(c->service);
     if (order == ORDER_ROTATE && c->region != 0)
         order = ORDER_RANDOM; /* All regions share one counter, so rotation within a region would be skewed. */
     switch (order) {

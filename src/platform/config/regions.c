@@ -299,6 +299,11 @@ uint8_t regions_find(const struct regions *r, const char *folded)
     return (uint8_t)(found - r->list + 1);
 }
 
+const char *regions_name(const struct regions *r, uint8_t number)
+{
+    return number >= 1 && number <= r->n ? r->list[number - 1].name : NULL;
+}
+
 /* An explicit region attribute takes precedence over the region of the instance's address. */
 uint8_t regions_of_spec(const struct regions *r, const struct instance_spec *d)
 {

@@ -78,6 +78,7 @@ uint8_t regions_at_scope(const struct regions *r, const uint8_t *address, size_t
 /* Returns true if EDNS Client Subnet options from this resolver address are trusted. */
 bool regions_is_trusted(const struct regions *r, const uint8_t *resolver, size_t len);
 uint8_t regions_find(const struct regions *r, const char *folded); /* Returns the region's number, or 0. */
+const char *regions_name(const struct regions *r, uint8_t number); /* Returns NULL if no region has the number. */
 /* Returns the number of the instance's region, or 0 if it has none. `r` may be NULL. */
 uint8_t regions_of_spec(const struct regions *r, const struct instance_spec *d);
 /* Returns the instance's address for clients in region `client` (may be 0), or NULL to use its default address. */

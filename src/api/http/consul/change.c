@@ -75,6 +75,7 @@ static enum http_outcome set_node_maintenance(struct http_call *call, bool is_en
     call->event = (struct event){.type = EVENT_OVERRIDE,
                                  .id = host,
                                  .u.override = {.reason = http_param(call, "reason"), .is_off = !is_enabled}};
+    call->event.u.override.origin = http_origin_of_override(call);
     if (!http_is_allowed(call, RIGHT_WRITE, NULL))
         return http_deny(call, RIGHT_WRITE, NULL);
     return HTTP_EVENT;
@@ -91,6 +92,10 @@ static enum http_outcome set_service_maintenance(struct http_call *call, bool is
         return http_deny(call, RIGHT_WRITE, i->service->name);
     prepare_event(call, EVENT_DRAIN, i);
     call->event.u.drain.off = !is_enabled;
+    call->event.u.drain.origin = http_origin_of_override(call);
+    const char *reason = http_param(call, "reason");
+    bool is_storable = reason != NULL && strlen(reason) <= OVERRIDE_REASON_MAX; /* Consul's clients know no limit. */
+    call->event.u.drain.reason = is_storable && reason[0] != '\0' ? reason : NULL;
     return HTTP_EVENT;
 }
 

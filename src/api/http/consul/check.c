@@ -80,8 +80,10 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
         out->notes = "";
         out->type = "state";
     }
-    if (i->is_host_drained)
+    if (i->maintenance != 0)
         out->notes = instance_drain_reason(i);
+    else if (drain_note_reason(i->drain_note) != NULL)
+        out->notes = drain_note_reason(i->drain_note);
 
     out->is_remote = false;
     out->status = CHECK_CRITICAL;
@@ -93,7 +95,7 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
 /* Returns true if the instance is drained, or if its status is worse than that of all its real checks. */
 static bool needs_synthetic_check(const struct instance *i, enum check_status overall)
 {
-    if (i->drains != 0 || i->is_host_drained)
+    if (instance_is_drained(i))
         return true;
     enum check_status worst = CHECK_PASSING;
     for (uint16_t k = 0; k < instance_n_check_specs(i); k++) {

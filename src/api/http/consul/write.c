@@ -338,7 +338,7 @@ void consul_write_weights(struct json *j, const char *key, const struct instance
     json_open(j, key, '{');
     json_uint(j, "Passing", instance_weight(i));
     uint16_t weight = spec_warning_weight(i->spec, 1);
-    json_uint(j, "Warning", i->has_override ? instance_overridden_weight(i, weight) : weight);
+    json_uint(j, "Warning", i->has_share ? instance_weight(i) : instance_overridden_weight(i, weight));
     json_close(j, '}');
 }
 

@@ -21,9 +21,10 @@ enum http_outcome api_history(struct http_call *call)
     struct err e;
 
     if (service != NULL) {
-        if (stored_service_name_check(service, &e) != 0)
+        bool is_pattern = strchr(service, '*') != NULL;
+        if ((is_pattern ? service_pattern_check(service, &e) : stored_service_name_check(service, &e)) != 0)
             return http_fail(call, 400, "%s", e.text);
-        if (!http_is_allowed(call, RIGHT_READ, service))
+        if (!is_pattern && !http_is_allowed(call, RIGHT_READ, service))
             return http_deny(call, RIGHT_READ, service);
     }
     if (count_text != NULL) {

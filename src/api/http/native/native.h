@@ -7,9 +7,10 @@
 #include "api/render/render.h"
 
 typedef enum http_outcome api_handler(struct http_call *call);
-api_handler api_events; /* events.c */
-api_handler api_services, api_service, api_modify_instance, api_drain_host, api_deregister, api_host, api_overrides,
-    api_instances, api_set_answer, api_dismiss, api_silence;     /* services.c */
+api_handler api_events;                                                                             /* events.c */
+api_handler api_services, api_service, api_host, api_tag, api_region, api_overrides, api_instances; /* services.c */
+api_handler api_modify_instance, api_modify_tag, api_drain_host, api_drain_region, api_deregister, api_set_answer,
+    api_dismiss, api_silence;                                    /* writes.c */
 api_handler api_history, api_queries;                            /* history.c */
 api_handler api_query, api_explain;                              /* query.c */
 api_handler api_targets, api_endpoints;                          /* discovery.c */

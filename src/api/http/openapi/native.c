@@ -27,6 +27,7 @@ static const struct api_member service[] = {
     {"spillover", "array of string", "The regions whose clients also receive instances from other regions."},
     {"virtual", "optional map of string", "The virtual addresses, with their names before the domain."},
     {"override_answer", "optional AnswerMode", NULL},
+    {"share", "optional Override", "The share of one of its tags."},
     {0},
 };
 
@@ -57,10 +58,12 @@ static const struct api_member instance[] = {
     {"revision", "integer", REVISION},
     {"file", "null or string", "The service file that defines the instance."},
     {"in_region", "null or string", "The configured region to which the server assigns the instance."},
-    {"override_weight override_priority", "optional uint16", "The value in effect under an override."},
+    {"override_weight override_priority", "optional uint16", "The value in effect under an override or a share."},
+    {"by_share", "optional boolean", "True if those values follow from the service's share."},
     {"stopping", "optional boolean", "True if only the instance's client has drained it."},
     {"host_drain", "optional string", "The reason for the drain of the host."},
     {"drained_hosts", "optional array of string", "The names and addresses under which the host is drained."},
+    {"drains", "optional array of Override", "The drains of its host, its region and its tags, and its own."},
     {"cause", "optional string", "Why the instance became critical or held. It is the same at every node."},
     {"overdue", "optional string", "A message while renew_timeout has passed without a renewal."},
     {"silent_ms", "optional integer", "The time since a silent client's last renewal, if this node holds the lease."},
@@ -79,6 +82,9 @@ static const struct api_member instance[] = {
 static const struct api_member override[] = {
     {"host", "optional string", "The drained host."},
     {"service id reason", "optional string", NULL},
+    {"tag", "optional string", "The tag that is drained, or that has the share."},
+    {"region", "optional string", "The drained region."},
+    {"share", "optional integer", "The percentage of the service's traffic that the tag is to get."},
     {"weight priority", "optional uint16", NULL},
     {"answer", "optional AnswerMode", NULL},
     {0},
@@ -116,7 +122,8 @@ const struct api_type api_native_types[] = {
     {"Service", .shared = service},
     {"ServiceDetail", .shared = service, .members = API_MEMBERS(
         {"instances", "array of Instance", NULL},
-        {"regions", "array of Region", NULL})},
+        {"regions", "array of Region", NULL},
+        {"drains", "array of Override", "Those of its own tags and regions, even if they cover no instance."})},
     {"Instance", .shared = instance, .has_attributes = true},
     {"HostInstance", .shared = instance, .has_attributes = true, .members = API_MEMBERS(
         {"service", "string", NULL})},
@@ -124,7 +131,7 @@ const struct api_type api_native_types[] = {
         {"service id address grade", "string", NULL},
         {"port", "uint16", NULL},
         {"state", "InstanceState", NULL},
-        {"source", "null or string", NULL},
+        {"source host_address", "null or string", NULL},
         {"tags", "array of string", NULL},
         {"meta region_addresses", "map of string", NULL},
         {"ports", "array of NamedPort", NULL},
@@ -153,7 +160,17 @@ const struct api_type api_native_types[] = {
         {"region", "string", NULL},
         {"served registered expected", "integer", NULL},
         {"answered_by", "map of integer", "The percentage of clients that each region serves."})},
-    {"Override", "An override of a service or an instance, or the drain of a host.", .shared = override},
+    {"Override", "An override of a service or an instance, a share, or a drain.", .shared = override,
+     .members = API_MEMBERS(
+        {"draining", "optional boolean", "True for the drain of a single instance."},
+        {"author", "optional string", "The token that has made a drain or a share."},
+        {"time_us", "optional integer", TIME},
+        {"effects", "optional array of ShareEffect", NULL})},
+    {"ShareEffect", "What a share comes to for some clients.", .members = API_MEMBERS(
+        {"region", "null or string", "That of the clients. Null stands for those outside all regions, and for exports."},
+        {"share", "integer", "The percentage that the tag really gets."},
+        {"tagged others", "integer", "The served instances on each side."},
+        {"overloaded", "optional one of tagged others", "The side that gets more than twice its usual traffic."})},
     {"Host", "A host that runs an agent.", .members = API_MEMBERS(
         {"name address", "string", NULL},
         {"version", "string", "That of the agent."},
@@ -165,7 +182,8 @@ const struct api_type api_native_types[] = {
         {"addresses", "string", "Those of the host's interfaces, with commas between them."},
         {"skipped", "array of SkippedContainer", NULL},
         {"agent", "string", "The suffix of the agent's IDs."},
-        {"token client", "string", NULL})},
+        {"token client", "string", NULL},
+        {"drains", "array of Override", "The drains of the host, under any of its names."})},
     {"SkippedContainer", "A container that has labels, but is not registered.", .members = API_MEMBERS(
         {"service", "null or string", "As the labels name it."},
         {"container reason", "string", NULL})},
@@ -182,7 +200,8 @@ const struct api_type api_native_types[] = {
         COUNTS)},
     {"OverrideEvent", .shared = override, .members = API_MEMBERS(
         {"revision", "integer", NULL},
-        {"kind", "one of override_set override_reset host_drained host_undrained", NULL},
+        {"kind", "one of override_set override_reset share_set share_reset host_drained host_undrained tag_drained "
+                 "tag_undrained region_drained region_undrained", NULL},
         {"time_us", "integer", TIME},
         {"token client interface", "null or string", "Identifies the client that made the change."})},
     {"Alert", "An alert or a recovery.", .members = API_MEMBERS(

@@ -19,6 +19,15 @@ static const char *suppression_reason(const struct registry_change *x, char out[
     return out;
 }
 
+static const char *maintenance_reason(const struct instance *i)
+{
+    if ((i->maintenance & MAINTENANCE_HOST) != 0)
+        return "HOST DRAIN";
+    if ((i->maintenance & MAINTENANCE_REGION) != 0)
+        return "REGION DRAIN";
+    return i->maintenance != 0 ? "TAG DRAIN" : "DRAIN OFF";
+}
+
 /* Returns the reason for a state change: a DRAIN command, lease expiry, flap suppression or a check result. */
 static const char *state_reason(const struct registry_change *x, char out[CHECKS_REASON_MAX])
 {
@@ -30,7 +39,7 @@ static const char *state_reason(const struct registry_change *x, char out[CHECKS
     bool was_in_maintenance = old_state == STATE_MAINTENANCE;
     bool is_in_maintenance = new_state == STATE_MAINTENANCE;
     if (was_in_maintenance != is_in_maintenance)
-        return i->is_host_drained ? "HOST DRAIN" : "HOST OFF";
+        return maintenance_reason(i);
     if (i->remote_owner != NULL)
         return change_health_reason(x, out);
     if (new_state == STATE_LOST)
@@ -98,10 +107,11 @@ static void log_override(const struct setting_change *change)
     if (override_decode(change->setting, &o, NULL) != 0)
         return;
     const struct actor by = actor_or_empty(change->actor);
-    if (o.target != OVERRIDE_HOST && !admit_change(o.service, NULL, &by))
+    if (o.service[0] != '\0' && !admit_change(o.service, NULL, &by))
         return;
 
     const char *event = setting_event_name(change->setting);
+    bool is_deleted = change->setting->value == NULL;
     switch (o.target) {
     case OVERRIDE_INSTANCE:
         log_event(LOG_LEVEL_INFO, event, "service", o.service, "id", o.id, "weight",
@@ -114,6 +124,18 @@ static void log_override(const struct setting_change *change)
         break;
     case OVERRIDE_HOST:
         log_event(LOG_LEVEL_INFO, event, "host", o.host, "reason", o.has_reason ? o.reason : NULL, ACTOR_LOG(by), NULL);
+        break;
+    case OVERRIDE_TAG:
+    case OVERRIDE_REGION:
+        log_event(LOG_LEVEL_INFO, event, "service", o.service[0] != '\0' ? o.service : NULL,
+                  o.target == OVERRIDE_TAG ? "tag" : "region", o.group, "reason", o.has_reason ? o.reason : NULL,
+                  ACTOR_LOG(by), NULL);
+        break;
+    case OVERRIDE_SHARE:
+        log_event(LOG_LEVEL_INFO, event, "service", o.service, "tag", is_deleted ? NULL : o.group, "share",
+                  is_deleted ? NULL : LOG_NUM(o.share), "reason", o.has_reason ? o.reason : NULL, ACTOR_LOG(by), NULL);
+        break;
+    case OVERRIDE_DRAIN: /* It is no setting. */
         break;
     }
 }

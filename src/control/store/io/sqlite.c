@@ -425,12 +425,14 @@ static int sqlite_load(struct store *store, store_record_fn *each, void *arg, st
 /* Copies the operation and its strings into one allocation. `attributes` may be "". */
 static struct sqlite_write *make_instance_write(const struct store_op *op, const char *address, const char *attributes)
 {
-    enum { N_STRINGS = 5 };
+    enum { N_STRINGS = 6 };
     char tags[CHECK_TAGS_SIZE] = "";
     if (op->spec != NULL)
         spec_check_tags(op->spec, tags);
 
     size_t len = strlen(op->service) + strlen(op->id) + strlen(tags) + strlen(address) + strlen(attributes);
+    if (op->drain_note != NULL)
+        len += strlen(op->drain_note);
     struct sqlite_write *w = xmalloc(sizeof(*w) + len + N_STRINGS); /* One NUL for each string. */
     *w = (struct sqlite_write){
         .ticket = op->ticket,
@@ -449,6 +451,8 @@ static struct sqlite_write *make_instance_write(const struct store_op *op, const
     w->id = cstr_pack(&at, op->id);
     w->check_tags = cstr_pack(&at, tags);
     w->address = cstr_pack(&at, address);
+    if (op->drain_note != NULL)
+        w->drain_note = cstr_pack(&at, op->drain_note);
     if (attributes[0] != '\0')
         w->attributes = cstr_pack(&at, attributes);
     return w;

@@ -47,6 +47,7 @@ static int insert_instance(struct sqlite_writer *w, const struct sqlite_copy_row
         .finding = row->finding,
         .evidence = row->evidence,
         .drains = row->drains,
+        .drain_note = row->drain_note,
         .check_tags = spec_check_tags(spec, tags),
         .address = spec_address(spec, address),
         .port = spec->port,

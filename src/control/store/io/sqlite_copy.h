@@ -14,7 +14,8 @@ struct sqlite_copy_row {
     struct instance_spec *spec;
     uint8_t state, finding; /* See verdict_of. */
     struct stored_evidence evidence;
-    uint32_t drains; /* enum drain */
+    uint32_t drains;        /* enum drain */
+    const char *drain_note; /* may be NULL */
 };
 
 struct sqlite_copy {

@@ -7,7 +7,7 @@
 #include "model/spec/spec.h"
 
 #define NAME_KEY_SIZE   (SERVICE_NAME_MAX + INSTANCE_ID_MAX + 2)
-#define STATE_TEXT_SIZE (32 + STORED_EVIDENCE_TEXT_SIZE)
+#define STATE_TEXT_SIZE (SQLITE_STATE_SIZE + DRAIN_NOTE_SIZE)
 
 /* Writes SERVICE/ID in folded form. Returns false if a name is too long. */
 static bool make_key(const struct sqlite_write *op, char key[NAME_KEY_SIZE])
@@ -42,6 +42,8 @@ static void set_health(struct sqlite_row *row, const struct sqlite_write *op, ch
         *end++ = ' ';
         (void)stored_evidence_format(op->evidence, end);
     }
+    if (op->drain_note != NULL)
+        snprintf(strchr(end, '\0'), 1 + DRAIN_NOTE_SIZE, "\n%s", op->drain_note);
     row->fields[COLUMN_STATE] = sqlite_text(state);
     row->fields[COLUMN_DRAINING] = sqlite_integer(op->drains);
     row->fields[COLUMN_CHECK_TAGS] = sqlite_text(op->check_tags);

@@ -6,6 +6,8 @@
 #include "model/registry/store.h"
 #include "control/store/io/sqlite_writer.h"
 
+#define SQLITE_STATE_SIZE (32 + STORED_EVIDENCE_TEXT_SIZE) /* the first line of the column `state` */
+
 /* A deep copy of a store_op, which can be passed between threads. */
 struct sqlite_write {
     struct sqlite_write *next; /* next write in the same queue */
@@ -22,6 +24,7 @@ struct sqlite_write {
     uint32_t lease_ms;
     const char *service, *id; /* All strings point into `bytes`. */
     const char *check_tags;
+    const char *drain_note;          /* may be NULL */
     const char *address;             /* used only by STORE_PUT */
     const char *attributes;          /* for STORE_PUT: serialized tags, metadata, ports and checks, or NULL */
     struct registry_setting setting; /* for STORE_SETTING */

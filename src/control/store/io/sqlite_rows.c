@@ -16,6 +16,7 @@
 #include "model/registry/setting/value.h"
 #include "model/spec/spec_text.h"
 #include "base/text/ascii.h"
+#include "control/store/io/sqlite_ops.h"
 #include "control/store/io/sqlite_schema.h"
 #include "control/store/io/sqlite_table.h"
 
@@ -105,7 +106,15 @@ static int read_health(struct loader *l, struct store_record *rec, struct err *e
     rec->id = text_at(l->row, COLUMN_ID);
     rec->drains = drains_from_stored((uint64_t)l->row->fields[COLUMN_DRAINING].number);
     rec->downtime_ms = l->from->downtime_ms;
-    return read_state(text_at(l->row, COLUMN_STATE), rec, e);
+
+    const char *text = text_at(l->row, COLUMN_STATE);
+    const char *newline = strchr(text, '\n');
+    if (newline == NULL)
+        return read_state(text, rec, e);
+    char state[SQLITE_STATE_SIZE];
+    CSTR_COPY_N(state, text, newline - text);
+    rec->drain_note = newline + 1;
+    return read_state(state, rec, e);
 }
 
 /* Adds the row's tags, metadata, ports and checks to `in`. They are valid until the next row. */

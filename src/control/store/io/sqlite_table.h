@@ -18,7 +18,8 @@
  *                    commit that last changed it
  *
  * A state may be followed by a finding (model/registry/grade/grade.h), and that by the evidence
- * (model/registry/stored_evidence.h), as in "critical refused passing,refused".
+ * (model/registry/stored_evidence.h), as in "critical refused passing,refused". A second line has the note of a drain
+ * (drain_note_format).
  *
  * A checksum reveals a changed row, and a total reveals a row that has vanished or come back. */
 #ifndef CONTROL_STORE_IO_SQLITE_TABLE_H

@@ -1,6 +1,5 @@
-/* Decides which instances run on a host. An instance has several names for its host, and a drain of any one drains
- * it. */
-#include "model/registry/override/apply.h"
+/* Parses the names under which a host can be drained, and spells them canonically. */
+#include "model/registry/override/override.h"
 
 #include <arpa/inet.h>
 #include <fnmatch.h>
@@ -88,80 +87,23 @@ int override_host_parse(const char *text, struct override_host *out, struct err 
     return 0;
 }
 
-static void format_own_host(const char *token, const char *host, char out[ADDRESS_TEXT_MAX])
+void override_format_own_host(const char *token, const char *host, char out[ADDRESS_TEXT_MAX])
 {
     char stem[OVERRIDE_TOKEN_MAX + 1];
     snprintf(out, ADDRESS_TEXT_MAX, "%.63s@%.160s", token_stem(token, strnlen(token, OVERRIDE_TOKEN_MAX), stem), host);
 }
 
-size_t override_own_hosts(const struct instance *i, char out[OWN_HOSTS_MAX][ADDRESS_TEXT_MAX])
+bool host_keys_contain(const struct host_keys *keys, const char *key)
 {
-    char text[ADDRESS_TEXT_MAX];
-    size_t n = 0;
-    if (spec_has_keeper(i->spec)) {
-        char token[KEEPER_MAX + 1];
-        format_own_host(spec_keeper_token(i->spec, token), label_fold(spec_keeper_host(i->spec), text), out[n++]);
-        return n;
-    }
-    const char *author = spec_token(i->spec);
-    for (char *rest = spec_address(i->spec, text); author != NULL && rest != NULL && n < OWN_HOSTS_MAX;)
-        format_own_host(author, strsep(&rest, ","), out[n++]);
-    return n;
-}
-
-static bool is_own_host(const struct override_host *h, const struct instance *i)
-{
-    char hosts[OWN_HOSTS_MAX][ADDRESS_TEXT_MAX];
-    for (size_t n = override_own_hosts(i, hosts); n > 0; n--)
-        if (strcmp(hosts[n - 1], h->text) == 0)
+    for (size_t k = 0; k < keys->n; k++)
+        if (strcmp(keys->items[k], key) == 0)
             return true;
     return false;
 }
 
-const struct address_set *override_resolved_host(const struct instance *i)
+void host_keys_add(struct host_keys *keys, const char *key)
 {
-    const struct address_set *addresses = registry_addresses(registry_of(i->service), i);
-    if (addresses == NULL)
-        return NULL;
-    bool may_be_several_hosts = addresses->is_service || addresses->n_v4 > 1 || addresses->n_v6 > 1;
-    if (may_be_several_hosts)
-        return NULL;
-    return addresses;
-}
-
-static bool has_address(const struct instance_spec *spec, const struct address *address)
-{
-    if (address->has_v4)
-        return spec->has_v4 && memcmp(address->v4, spec->v4, sizeof(address->v4)) == 0;
-    if (address->has_v6)
-        return spec->has_v6 && memcmp(address->v6, spec->more->v6, sizeof(address->v6)) == 0;
-    return false;
-}
-
-/* Returns whether the instance's host name resolves to the address that is spelled `text`. */
-static bool resolves_to(const struct instance *i, const char *text)
-{
-    char address[IP_ADDRESS_TEXT_MAX];
-    const struct address_set *addresses = override_resolved_host(i);
-    if (addresses == NULL)
-        return false;
-    for (unsigned k = 0; address_set_text(addresses, k, address) != NULL; k++)
-        if (strcmp(address, text) == 0)
-            return true;
-    return false;
-}
-
-bool override_host_has(const struct override_host *h, const struct instance *i)
-{
-    const struct instance_spec *spec = i->spec;
-    if (h->prefix_len > 0)
-        return is_own_host(h, i);
-    if (has_address(spec, &h->address))
-        return true;
-    const char *node = spec_local_node(spec);
-    if (node != NULL && label_equal(node, h->text))
-        return true;
-    if (!spec->has_host)
-        return false;
-    return label_equal(spec->more->host, h->text) || resolves_to(i, h->text);
+    bool fits = keys->n < HOST_KEYS_MAX && strlen(key) < ADDRESS_TEXT_MAX;
+    if (fits && !host_keys_contain(keys, key))
+        strcpy(keys->items[keys->n++], key);
 }

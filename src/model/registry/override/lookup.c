@@ -27,52 +27,19 @@ const struct override *override_find_for_instance(const struct instance *i)
     return override_find(registry_of(i->service), OVERRIDE_INSTANCE, i->service->folded, e->folded);
 }
 
-/* Returns the drain of the host with this name or IP address, or NULL. */
-static const struct override *find_drain_by_name(const struct registry *r, const char *name)
+const struct override *registry_host_drain(const struct registry *r, const char *key)
 {
-    char folded[ADDRESS_TEXT_MAX];
-    return override_find(r, OVERRIDE_HOST, label_fold(name, folded), "");
+    return strlen(key) < ADDRESS_TEXT_MAX ? override_find(r, OVERRIDE_HOST, key, "") : NULL;
 }
 
-bool registry_is_host_drained(const struct registry *r, const char *address)
+const struct override *registry_region_drain(const struct registry *r, const char *region)
 {
-    return find_drain_by_name(r, address) != NULL;
+    return override_find(r, OVERRIDE_REGION, "", region);
 }
 
-const struct override *registry_host_drain(const struct registry *r, const struct override_host *host)
+bool registry_has_overrides(const struct registry *r)
 {
-    return override_find(r, OVERRIDE_HOST, host->text, "");
-}
-
-static void add_drain(const struct override *drain, const struct override *out[HOST_DRAINS_MAX], size_t *n)
-{
-    if (drain != NULL && *n < HOST_DRAINS_MAX)
-        out[(*n)++] = drain;
-}
-
-/* Tries the names that override_host_has accepts: TOKEN@HOST, the cluster node, the registered addresses or host name,
- * and the addresses of that host name. */
-size_t instance_host_drains(const struct instance *i, const struct override *out[HOST_DRAINS_MAX])
-{
-    const struct registry *r = registry_of(i->service);
-    char text[ADDRESS_TEXT_MAX];
-    size_t n = 0;
-    const char *node = spec_local_node(i->spec);
-    if (node != NULL)
-        add_drain(find_drain_by_name(r, node), out, &n);
-
-    char own[OWN_HOSTS_MAX][ADDRESS_TEXT_MAX];
-    for (size_t k = override_own_hosts(i, own); k > 0; k--)
-        add_drain(override_find(r, OVERRIDE_HOST, own[k - 1], ""), out, &n);
-
-    char *rest = spec_address(i->spec, text); /* "V4,V6" if the instance has both */
-    while (rest != NULL)
-        add_drain(find_drain_by_name(r, strsep(&rest, ",")), out, &n);
-
-    const struct address_set *resolved = override_resolved_host(i);
-    for (unsigned k = 0; resolved != NULL && address_set_text(resolved, k, text) != NULL; k++)
-        add_drain(find_drain_by_name(r, text), out, &n);
-    return n;
+    return r->settings.n_entries[SETTING_OVERRIDE] > 0;
 }
 
 const struct override *registry_next_override(const struct registry *r, uint64_t *cursor)
@@ -89,21 +56,93 @@ const struct override *registry_service_override(const struct registry *r, const
     return override_find(r, OVERRIDE_SERVICE, folded, "");
 }
 
+/* ── the drains of an instance ── */
+
+/* Leaves room for the instance's own drain. */
+static void add_drain(struct instance_drains *all, const struct override *drain)
+{
+    if (drain != NULL && all->n < INSTANCE_DRAINS_MAX - 1)
+        all->items[all->n++] = drain;
+}
+
+static void add_group_drains(struct instance_drains *all, const struct instance *i)
+{
+    const struct registry *r = registry_of(i->service);
+    const char *service = i->service->folded;
+    const char *region = instance_region_name(i);
+    if (region != NULL) {
+        add_drain(all, registry_region_drain(r, region));
+        add_drain(all, override_find(r, OVERRIDE_REGION, service, region));
+    }
+    for (size_t k = 0; k < spec_n_registered_tags(i->spec); k++) {
+        char folded[OVERRIDE_GROUP_MAX + 1];
+        const char *tag = i->spec->more->tags[k];
+        if (strlen(tag) < sizeof(folded))
+            add_drain(all, override_find(r, OVERRIDE_TAG, service, label_fold(tag, folded)));
+    }
+}
+
+/* Lists the drains that are overrides. */
+static void list_stored_drains(const struct instance *i, struct instance_drains *out)
+{
+    const struct registry *r = registry_of(i->service);
+    struct host_keys keys;
+    out->n = 0;
+    instance_host_keys(i, true, &keys);
+    for (size_t k = 0; k < keys.n; k++)
+        add_drain(out, registry_host_drain(r, keys.items[k]));
+    if (r->has_had_group_drain)
+        add_group_drains(out, i);
+}
+
+unsigned instance_find_maintenance(const struct instance *i)
+{
+    static const enum maintenance causes[] = {
+        [OVERRIDE_HOST] = MAINTENANCE_HOST, [OVERRIDE_TAG] = MAINTENANCE_TAG, [OVERRIDE_REGION] = MAINTENANCE_REGION};
+    struct instance_drains drains;
+    unsigned maintenance = 0;
+    list_stored_drains(i, &drains);
+    for (size_t k = 0; k < drains.n; k++)
+        maintenance |= causes[drains.items[k]->target];
+    return maintenance;
+}
+
+bool instance_own_drain(const struct instance *i, struct override *out)
+{
+    if ((i->drains & DRAIN_PLAIN) == 0)
+        return false;
+    *out = (struct override){.target = OVERRIDE_DRAIN};
+    strcpy(out->service, i->service->folded);
+    strcpy(out->id, const_entry_of(i)->folded);
+    drain_note_parse(i->drain_note, out);
+    return true;
+}
+
+void instance_list_drains(const struct instance *i, struct instance_drains *out)
+{
+    out->n = 0;
+    if (i->maintenance != 0)
+        list_stored_drains(i, out);
+    if (instance_own_drain(i, &out->own))
+        out->items[out->n++] = &out->own;
+}
+
 /* ── the values in effect ──
  *
  * Until overrides_apply has run, an instance's flag may refer to an override that has been deleted. */
 
 const char *instance_drain_reason(const struct instance *i)
 {
-    if (!i->is_host_drained)
+    struct instance_drains drains;
+    if (i->maintenance == 0)
         return NULL;
-    const struct override *drains[HOST_DRAINS_MAX];
-    return instance_host_drains(i, drains) > 0 ? drains[0]->reason : "";
+    list_stored_drains(i, &drains);
+    return drains.n > 0 ? drains.items[0]->reason : "";
 }
 
 uint16_t instance_overridden_weight(const struct instance *i, uint16_t registered)
 {
-    const struct override *o = override_find_for_instance(i);
+    const struct override *o = i->has_override ? override_find_for_instance(i) : NULL;
     if (o == NULL || !o->has_weight)
         return registered;
     return o->weight;
@@ -111,16 +150,50 @@ uint16_t instance_overridden_weight(const struct instance *i, uint16_t registere
 
 uint16_t instance_overridden_priority(const struct instance *i, uint16_t registered)
 {
-    const struct override *o = override_find_for_instance(i);
+    const struct override *o = i->has_override ? override_find_for_instance(i) : NULL;
     if (o == NULL || !o->has_priority)
         return registered;
     return o->priority;
 }
 
-enum answer_mode service_answer_mode(const struct service *s)
+/* With 0% or 100%, priorities deliver a share instead of weights. */
+static bool divides_traffic(unsigned percent)
+{
+    return percent > 0 && percent < 100;
+}
+
+const char *share_obstacle(enum answer_mode mode, enum answer_order order, unsigned percent)
+{
+    if (mode == ANSWER_ALL)
+        return "answer = all";
+    if (mode == ANSWER_ONE && !divides_traffic(percent))
+        return "answer = one";
+    if (order == ORDER_FIXED && divides_traffic(percent))
+        return "order = fixed";
+    return NULL;
+}
+
+enum answer_mode service_requested_answer_mode(const struct service *s)
 {
     const struct override *o = override_find(registry_of(s), OVERRIDE_SERVICE, s->folded, "");
-    if (o == NULL)
-        return s->policy.answer;
-    return o->answer;
+    return o != NULL ? o->answer : s->policy.answer;
+}
+
+/* A share is refused while an option would defeat it, but a reload can bring that option later. The share then wins, or
+ * a canary could get all the traffic. */
+enum answer_mode service_answer_mode(const struct service *s)
+{
+    enum answer_mode mode = service_requested_answer_mode(s);
+    if (s->share == NULL)
+        return mode;
+    if (share_obstacle(mode, ORDER_ROTATE, s->share->share) != NULL)
+        mode = ANSWER_AUTO;
+    /* The weights may happen to be equal, and clients would then prefer the nearest address. */
+    return mode == ANSWER_AUTO && divides_traffic(s->share->share) ? ANSWER_BALANCED : mode;
+}
+
+enum answer_order service_answer_order(const struct service *s)
+{
+    bool is_obstacle = s->share != NULL && share_obstacle(ANSWER_AUTO, s->policy.order, s->share->share) != NULL;
+    return is_obstacle ? ORDER_ROTATE : s->policy.order;
 }

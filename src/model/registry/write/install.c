@@ -214,7 +214,8 @@ static void uninstall(struct registry *r, struct entry *e)
     list_remove(&e->pub.link);
     entry_set_spec(r, e, NULL);
     resolved_spec_changed(r, e, r->dead_spec);
-    e->pub.drains = 0;
+    entry_set_drains(e, 0, NULL);
+    e->pub.has_share = false;
     e->is_unsaved = e->is_static = false;
     e->pub.deadline_ms = 0;
     e->retry_ms = 0;

@@ -14,7 +14,9 @@
 #include "base/must.h"
 #include "base/xalloc.h"
 
-#define SLOTS_PER_MEMBER 4 /* The mean, if there are too many members for WRR_SLOTS. */
+/* The mean number of slots, if there are too many members for WRR_SLOTS. It grows if light members need that. */
+#define SLOTS_PER_MEMBER     4
+#define SLOTS_PER_MEMBER_MAX 16
 
 uint64_t wrr_gcd(uint64_t a, uint64_t b)
 {
@@ -63,41 +65,44 @@ static void serve_light_members(const uint32_t *weights, uint32_t n, uint32_t *c
     }
 }
 
-/* Divides the slots by largest remainder, with at least one for each member. `counts` must be zeroed, and `scratch`
- * must have n elements. */
+/* Divides the slots, with at least one for each member. `counts` must be zeroed, and `scratch` must have n elements.
+ *
+ * The rounding error is carried from one member to the next, in the order of their weights. Members of equal weight,
+ * such as one side of a share, thus get the right total. By largest remainder, they would all be rounded alike. */
 static void wrr_apportion(const uint32_t *weights, uint32_t n, struct apportionment rest, uint32_t *counts,
                           uint64_t *scratch)
 {
     serve_light_members(weights, n, counts, &rest);
-    uint64_t assigned = 0;
     uint32_t n_open = 0;
-    for (uint32_t i = 0; i < n; i++) {
-        if (counts[i] != 0)
-            continue;
-        uint64_t share = weights[i] * rest.slots;
-        counts[i] = (uint32_t)(share / rest.weight);
-        assigned += counts[i];
-        /* The remainder is below 2^48 (n * weight), so the index fits in the sort key. Lower indexes win ties. */
-        scratch[n_open++] = (share % rest.weight) << 16 | (WRR_MEMBERS - i);
-    }
+    for (uint32_t i = 0; i < n; i++)
+        if (counts[i] == 0)
+            scratch[n_open++] = (uint64_t)weights[i] << 16 | (WRR_MEMBERS - i);
     qsort(scratch, n_open, sizeof(scratch[0]), by_descending_value);
-    for (uint32_t rank = 0; rank < rest.slots - assigned; rank++) {
+
+    uint64_t carried = rest.weight / 2;
+    for (uint32_t rank = 0; rank < n_open; rank++) {
         uint32_t i = WRR_MEMBERS - (uint16_t)scratch[rank];
-        counts[i]++;
+        carried += weights[i] * rest.slots;
+        counts[i] = (uint32_t)(carried / rest.weight);
+        carried %= rest.weight;
     }
 }
 
 /* Computes each member's number of slots into `counts` and returns the total. */
 static uint32_t wrr_counts(const uint32_t *weights, uint32_t n, uint32_t *counts, uint64_t *scratch)
 {
-    uint32_t cap = MAX(SLOTS_PER_MEMBER * n, WRR_SLOTS);
-    uint32_t divisor = 0;
+    uint32_t divisor = 0, lightest = UINT32_MAX;
     uint64_t sum = 0;
     for (uint32_t i = 0; i < n; i++) {
         must(weights[i] >= 1);
         divisor = (uint32_t)wrr_gcd(weights[i], divisor);
+        lightest = MIN(lightest, weights[i]);
         sum += weights[i];
     }
+
+    uint64_t n_wanted = MAX((sum + lightest - 1) / lightest, (uint64_t)SLOTS_PER_MEMBER * n);
+    uint32_t cap = (uint32_t)MIN(n_wanted, (uint64_t)SLOTS_PER_MEMBER_MAX * n);
+    cap = MAX(cap, WRR_SLOTS);
     if (sum / divisor > cap) {
         wrr_apportion(weights, n, (struct apportionment){.slots = cap, .weight = sum}, counts, scratch);
         return cap;

@@ -1,8 +1,8 @@
 /* Weighted round-robin: a cyclic list of slots in which each member appears in proportion to its weight, evenly spaced.
  *
  * The proportions are exact if the sum of the weights divided by their GCD is at most WRR_SLOTS. Otherwise slots are
- * apportioned by largest remainder, with at least one per member so that small weights are not starved. With more than
- * WRR_SLOTS / 4 members, the limit is four slots per member on average. */
+ * apportioned, with at least one per member so that small weights are not starved. Many members raise the limit to 4
+ * slots for each on average, or to at most 16 if the lightest would otherwise get too much. */
 #ifndef NAMESERVER_ANSWER_DB_WRR_H
 #define NAMESERVER_ANSWER_DB_WRR_H
 
