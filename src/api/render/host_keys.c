@@ -186,8 +186,8 @@ static bool is_shared_keeper(const struct host_search *s, const char *key)
 /* Returns whether the drain of the host needs a key beside those that it has. */
 static bool needs_key(const struct host_search *s, const char *key)
 {
-    if (address_is_ip(key)) /* Another address belongs to the host's name, but not to this address. */
-        return s->is_by_name;
+    if (address_is_ip(key) && !s->is_by_name) /* Another address belongs to the host's name, but not to this one. */
+        return false;
     /* A node's local instances can register later at any address. */
     bool is_wanted_node = strcmp(key, s->wanted.text) == 0 && find_node(s->context, key) != NULL;
     return is_wanted_node || selects_more(s->context, key, &s->out->keys);

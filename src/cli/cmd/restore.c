@@ -196,7 +196,7 @@ static void write_overrides_text(const struct restore *r, struct buf *out)
     const struct override_list *skipped = &r->skipped_overrides;
     if (r->n_overrides_present + r->registrar.file.n_overrides + skipped->n == 0)
         return;
-    buf_printf(out, "overrides and host drains: %zu already set, %zu %s\n", r->n_overrides_present,
+    buf_printf(out, "overrides, drains and shares: %zu already set, %zu %s\n", r->n_overrides_present,
                count_restored_overrides(r), r->is_dry_run ? "would be restored" : "restored");
     if (skipped->n == 0)
         return;

@@ -22,10 +22,12 @@ static const struct reply *find_unhealthy_check(const struct reply *instance)
 static void write_cause(const struct reply *instance, struct buf *out)
 {
     const struct reply *drains = reply_field_list(instance, "drains");
-    const char *reason = drains->n > 0 ? reply_field_text(&drains->items[0], "reason", "") : "";
-    if (reason[0] != '\0') {
-        buf_puts(out, reason);
-        return;
+    for (size_t k = 0; k < drains->n; k++) {
+        const char *reason = reply_field_text(&drains->items[k], "reason", "");
+        if (reason[0] != '\0') {
+            buf_puts(out, reason);
+            return;
+        }
     }
 
     static const char *const causes[] = {"host_drain", "unresolved", "address_lost", "overdue", "cause"};

@@ -170,8 +170,9 @@ static const char *operand_description(const char *usage, int index)
 {
     static const struct {
         const char *prefix, *description;
-    } operands[] = {{"SERVICE", "service name"}, {"ID", "instance ID"},        {"ADDRESS", "address"}, {"PORT", "port"},
-                    {"FILE", "file name"},       {"passing|", "health status"}};
+    } operands[] = {
+        {"SERVICE", "service name"}, {"ID", "instance ID"},         {"ADDRESS", "address"},       {"PORT", "port"},
+        {"FILE", "file name"},       {"passing|", "health status"}, {"SELECTION", "service name"}};
     const char *word = required_word(usage, index);
     for (size_t i = 0; i < ARRAY_LEN(operands); i++)
         if (ascii_has_prefix(word, operands[i].prefix))

@@ -146,7 +146,9 @@ static bool collect_service(struct local_snapshot *s)
 static void collect_instance(struct local_snapshot *s, const struct instance *i)
 {
     const struct verdict v = instance_own_verdict(i);
-    const char *note = i->drain_note != NULL ? arena_copy(&s->names, i->drain_note, strlen(i->drain_note)) : NULL;
+    const char *note = instance_drain_note(i);
+    if (note != NULL)
+        note = arena_copy(&s->names, note, strlen(note));
     const struct sqlite_copy_row row = {.service = s->service,
                                         .spec = spec_ref(i->spec),
                                         .state = v.state,

@@ -133,7 +133,7 @@ static int read_override(struct decoder *d, const struct json_pos *p, struct ove
     bool is_for_service = f.host.text == NULL && f.service.text != NULL;
     bool is_for_region = f.host.text == NULL && f.region.text != NULL;
     if (!is_for_host && !is_for_service && !is_for_region)
-        return decoder_error(d, p, "expected either \"service\", with or without \"id\", or \"host\" or \"region\"");
+        return decoder_error(d, p, "expected either \"service\", with or without \"id\", or \"host\", or \"region\"");
     if (f.reason.text != NULL && strlen(f.reason.text) > OVERRIDE_REASON_MAX)
         shorten_text(d, &f.reason.pos, &f.reason.text);
     uint64_t time_us = 0;

@@ -44,11 +44,12 @@ struct registry {
     struct backlog backlog;
     struct registry_counts counts;
     struct setting_table settings;
-    uint32_t n_dirty_overrides;              /* Changes of overrides since overrides_apply last completed. */
-    struct override dirty_override;          /* The last of them. */
-    bool has_dirty_drain;                    /* One of them is a drain. */
-    bool has_had_group_drain;                /* Until a tag or a region is drained, no instance needs those lookups. */
-    struct list reweighing;                  /* The services whose shares overrides_apply has to apply again. */
+    uint32_t n_dirty_overrides;     /* Changes of overrides since overrides_apply last completed. */
+    struct override dirty_override; /* The last of them. */
+    bool has_dirty_drain;           /* One of them is a drain. */
+    bool has_had_group_drain;       /* Until a tag or a region is drained, no instance needs those lookups. */
+    struct kv drain_notes;  /* See instance_drain_note. Few instances have one, so they have no member for it. */
+    struct list reweighing; /* The services whose shares overrides_apply has to apply again. */
     struct list dead_entries, dead_services; /* Freed by the next step, as effects may point to them. */
     struct instance_spec *dead_spec;         /* The one spec that this step replaced or removed, or NULL. */
     struct effect discarded_reply;           /* Scratch space for replies that the caller did not request. */

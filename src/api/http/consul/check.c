@@ -82,8 +82,8 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
     }
     if (i->maintenance != 0)
         out->notes = instance_drain_reason(i);
-    else if (drain_note_reason(i->drain_note) != NULL)
-        out->notes = drain_note_reason(i->drain_note);
+    else if (drain_note_reason(instance_drain_note(i)) != NULL)
+        out->notes = drain_note_reason(instance_drain_note(i));
 
     out->is_remote = false;
     out->status = CHECK_CRITICAL;

@@ -2,6 +2,7 @@
  * in effect. It changes nothing. */
 #include "model/registry/override/apply.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "model/registry/names.h"
@@ -107,6 +108,22 @@ unsigned instance_find_maintenance(const struct instance *i)
     return maintenance;
 }
 
+/* A name would not do, because an entry that has been discarded is freed after its successor is created. */
+const char *drain_note_key(const struct instance *i, char out[DRAIN_NOTE_KEY_SIZE])
+{
+    snprintf(out, DRAIN_NOTE_KEY_SIZE, "%p", (const void *)i);
+    return out;
+}
+
+const char *instance_drain_note(const struct instance *i)
+{
+    if ((i->drains & DRAIN_PLAIN) == 0)
+        return NULL;
+    char key[DRAIN_NOTE_KEY_SIZE];
+    const struct kv_entry *note = kv_find(&registry_of(i->service)->drain_notes, drain_note_key(i, key));
+    return note != NULL ? note->data : NULL;
+}
+
 bool instance_own_drain(const struct instance *i, struct override *out)
 {
     if ((i->drains & DRAIN_PLAIN) == 0)
@@ -114,7 +131,7 @@ bool instance_own_drain(const struct instance *i, struct override *out)
     *out = (struct override){.target = OVERRIDE_DRAIN};
     strcpy(out->service, i->service->folded);
     strcpy(out->id, const_entry_of(i)->folded);
-    drain_note_parse(i->drain_note, out);
+    drain_note_parse(instance_drain_note(i), out);
     return true;
 }
 

@@ -214,7 +214,7 @@ static void uninstall(struct registry *r, struct entry *e)
     list_remove(&e->pub.link);
     entry_set_spec(r, e, NULL);
     resolved_spec_changed(r, e, r->dead_spec);
-    entry_set_drains(e, 0, NULL);
+    entry_set_drains(r, e, 0, NULL);
     e->pub.has_share = false;
     e->is_unsaved = e->is_static = false;
     e->pub.deadline_ms = 0;
