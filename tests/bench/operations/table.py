@@ -40,6 +40,10 @@ is_drained = command(f"HOST {HOST}", r"\nserved\r\n:0")
 is_served = command(f"HOST {HOST}", Each("\nserved\r\n:1", "per_host"))
 recover = [command(f"HOST {HOST}", "warning"), command("REPORT web i10 PASSING", "OK")]
 reset, reset_answer = command("OVERRIDE web i10 RESET", "^:1"), command("OVERRIDE web RESET", "^:1")
+add_canary = command("REGISTER web 10.250.0.3 80 ID z TAG canary REGION eu", r"\nz\r")
+remove_canary = command("DEREGISTER web z", "^:1")
+share, unshare = command("GROUP web TAG canary SHARE 10", "^[:*]"), command("GROUP web TAG canary RESET", "^:1")
+undrain_tag, undrain_region = command("GROUP web TAG canary OFF", "^:1"), command("GROUP * REGION eu OFF", "^:1")
 crowd = [open_commands("PING", 5000), receive("PONG"), set_aside]
 unsilence = command("SILENCE web 0", "")
 crash = [command("REGISTER gone$serial 10.250.0.1 80 ID x", "x"), command("DEREGISTER gone$serial x CRASHED", "^:1")]
@@ -142,6 +146,10 @@ def client_hellos(s):
         s.send(s.https, (s.keys / "hello").read_bytes())
 
 
+def with_canary(scale, step, *after):
+    return Row(scale, step, None, [add_canary], [*after, remove_canary])
+
+
 def subscribers(title, opening, ready, interface):
     step = sequence(f"{title}: 1,000 watchers, a new instance", add, receive("10.250.0.1"), interface=interface)
     return Row(ONE, step, None, [opening, receive(ready)], [remove], (SMALL,))
@@ -166,6 +174,12 @@ COMMANDS = [
     Row(ALL, command("HOSTS", Each("\nversion\r", "hosts")), NODES),
     Row(ONE, command("OVERRIDE web i10 WEIGHT 5", "^:0"), after=[reset]),
     Row(WEB, command("OVERRIDE web ANSWER one", "^:0"), after=[reset_answer]),
+    with_canary(WEB, share, unshare),
+    with_canary(WEB, command("GROUP web TAG canary DRAIN", r"^:\d"), undrain_tag),
+    with_canary(ALL, command("GROUP * REGION eu DRAIN", r"^:\d"), undrain_region),
+    Row(WEB, sequence("REGISTER in a service with a share", add), None, [add_canary, share],
+        [remove, unshare, remove_canary]),
+    Row(ALL, command("DRAINS", "i10"), None, [drain], [undrain]),
     Row(ALL, command("LIST", Each("\nregistered\r", "services")), SERVICES),
     Row(WEB, command("LIST web", IN_WEB), SERVICE),
     Row(WEB, command("LIST web SECRETS CONSISTENT", IN_WEB), SERVICE),
@@ -210,6 +224,10 @@ NATIVE = [
     Row(ONE, put("/v1/instances/web/i10?drain=yes"), DRAIN, after=[is_drained, undrain]),
     Row(ONE, put("/v1/instances/web/i10?weight=5"), after=[reset]),
     Row(WEB, put("/v1/services/web?answer=one"), after=[reset_answer]),
+    with_canary(WEB, get("/v1/tags/web/canary", "10.250.0.3")),
+    with_canary(ALL, get("/v1/regions/eu", "10.250.0.3")),
+    with_canary(WEB, put("/v1/tags/web/canary?share=10"), unshare),
+    with_canary(ALL, put("/v1/regions/eu?drain=yes"), undrain_region),
     Row(ONE, request("DELETE /v1/instances/web/x"), DEREGISTER, [add], [is_gone]),
     Row(ONE, put(f"/v1/hosts/{HOST}?drain=yes"), DRAIN_HOST, after=[is_drained, undrain_host]),
     Row(ONE, request("DELETE /v1/alerts/gone$serial"), None, crash, [command("ALERTS DISMISS gone$serial", "^:0")]),
@@ -261,6 +279,9 @@ CLIENTS = [
     Row(ONE, client(f"drain --host {HOST} --wait", "safe"), after=[is_drained, undrain_host], layouts=(SMALL,)),
     Row(ONE, client("set --weight 5 web i10"), after=[reset]),
     Row(WEB, client("set --answer one web"), after=[reset_answer]),
+    with_canary(WEB, client("set web --tag canary --share 10%"), unshare),
+    with_canary(WEB, client("drain web --tag canary"), undrain_tag),
+    with_canary(ALL, client("drain --region eu"), undrain_region),
     Row(ALL, client("ls", Each("\n", "services")),
         Row(ALL, client("catalog services -tags", Each("blue", "services")))),
     Row(WEB, client("ls web", Each("passing", "web")), CONSUL_LIST),

@@ -83,6 +83,7 @@ void script_override(struct registry_fixture *w, const struct words *a)
                                       .reason = script_option(a, "reason", 0),
                                       .is_off = script_option(a, "reset", 0) != NULL,
                                       .is_forced = script_option(a, "force", 0) != NULL}};
+    ev.u.override.is_unlimited = ev.u.override.is_forced; /* as for OVERRIDE */
     if (strcmp(a->at[0], "host") == 0) {
         ev.id = a->at[1];
     } else {

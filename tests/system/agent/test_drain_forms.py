@@ -7,17 +7,19 @@ import pytest
 import redis
 
 import hosts
-from agent_site import served, wait_served, wait_states
+from agent_site import put, served, wait_served, wait_states
 from certificates import write_secret
 from cli_process import CliProcess
 from fake_engine import FakeEngine
 from http_client import http_request
 from listing import listed
 from ports import free_port
+from steering import ls
 from waiting import wait_until
 from web_site import PORT, WebSite
 
-SERVER, A = (f"{hosts.NETWORK}{n}" for n in (1, 2))
+SERVER, A, B = (f"{hosts.NETWORK}{n}" for n in (1, 2, 3))
+BRIDGED = "172.17.0.2"  # Each host may have a container there.
 HERE, ONE, TWO = "127.0.0.1", "127.0.0.2", "127.0.0.3"
 NAME = "machine.service.local"  # It has the address ONE.
 REFUSED, USAGE = 1, 2
@@ -173,7 +175,7 @@ def test_a_name_and_its_address(named):
     register(named, "web", "a", NAME), register(named, "db", "a", ONE)
     wait_served(named, "web", ONE)
     for made, ended in (NAME, ONE), (ONE, NAME):
-        named.cli("drain", "--host", made)
+        named.call("HOST", made, "DRAIN")
         follow_refusal(named, "--host", ended, "--off")
         assert drained_hosts(named) == []
 
@@ -184,8 +186,6 @@ def test_a_drain_that_selects_nothing_at_the_address_is_found(start_network, ser
     with WebSite(network, [s], start_agent, tmp_path) as site:
         site.agent(A, {"name": "web", "address": "172.17.0.2", "port": PORT})
         wait_until(lambda: A in s.cli("hosts").stdout and listed(s, "web"))
-        site.drain(A)
-        follow_refusal(s, "--host", A, "--off")
         s.cli("drain", "--host", A)
         with site.hosts[A]:
             follow_refusal(s, "--self", "--off")
@@ -225,8 +225,9 @@ def test_a_name_is_not_safe_to_stop_while_its_address_is_served(named, only):
     assert done.returncode == REFUSED and f"web by-address; use --host {ONE}" in done.stderr
     assert all(i["served"] for i in listed(named, "web"))
 
-    done = named.cli("drain", "--host", NAME, *only)
+    done = drain(named, "--host", NAME, *only)
     assert "safe to stop" not in done.stdout and "web by-address" in done.stderr
+    assert (done.returncode, drained_hosts(named)) == (0 if only else REFUSED, [])
     named.cli("drain", "--host", ONE, *only)
     assert "safe to stop" in named.cli("drain", "--host", NAME, *only).stdout
 
@@ -250,7 +251,6 @@ def test_the_second_address_of_an_agent(start_network, server, start_agent, tmp_
         register(s, "web", "a", second)
         assert f"cover web a; use --host {second}" in drain(s, "--host", "app2", *NO_WAIT, "--except", "db").stderr
         s.call("DEREGISTER", "web", "a")
-        assert "; use --host app2 " in drain(s, "--host", A, *NO_WAIT).stderr and drained_hosts(s) == []
         for host in "app2", A:
             assert "safe to stop" in s.cli("drain", "--host", host).stdout
 
@@ -302,6 +302,74 @@ def test_self_names_what_it_misses(server):
     assert "safe to stop" not in done.stdout and "does not cover web a" in done.stderr
 
 
+# ── a host is its address ──
+
+@pytest.fixture
+def two_addresses(start_network, server, start_agent, tmp_path):
+    """The agent of app1 has `web` at its own address, and `db` at a bridge's. That of app2 has the same."""
+    network = start_network(3)
+    s = server(registry=f"{SERVER}:7400", options={"registry.insecure": "yes"})
+    with WebSite(network, [s], start_agent, tmp_path) as site:
+        for name, address in ("app1", A), ("app2", B):
+            site.agent(address, {"name": "web"}, {"name": "db", "address": BRIDGED, "id": name},
+                       through=hosts.named(name))
+        wait_until(lambda: len(s.call("HOSTS")) == len(listed(s, "db")) == len(listed(s, "web")) == 2)
+        yield s, site
+
+
+def in_maintenance(s):
+    return sorted((name, i["id"]) for name in ("db", "web") for i in listed(s, name) if i["state"] == "maintenance")
+
+
+@pytest.mark.parametrize("made", ["app1", A, "--self"])
+def test_a_name_and_its_agents_address_mean_the_same(two_addresses, made):
+    s, site = two_addresses
+    for ended in "APP1", A:
+        selected = sorted((row["service"], row["id"]) for row in ls(s, "--host", ended))
+        done = site.drain(A) if made == "--self" else s.cli("drain", "--host", made)
+        assert "safe to stop" in done.stdout and len(drained_hosts(s)) == 1
+        assert in_maintenance(s) == selected and len(selected) == 2
+        assert [host["name"] for host in json.loads(s.cli("hosts", "--json").stdout) if host["drains"]] == ["app1"]
+        s.cli("drain", "--host", ended, "--off")
+        assert drained_hosts(s) == in_maintenance(s) == []
+
+
+def test_a_hosts_drain_covers_what_its_agent_registers_later(two_addresses):
+    s, site = two_addresses
+    s.cli("drain", "--host", "app1")
+    put(site.directory / A, "late.json", {"name": "late", "address": "172.18.0.7"})
+    wait_states(s, "late", "maintenance")
+
+
+def test_a_drain_that_would_miss_instances_changes_nothing(two_addresses):
+    s, _ = two_addresses
+    register(s, "api", "a", BRIDGED)
+    done = drain(s, "--host", "app1")
+    assert done.returncode == REFUSED and "api a" in done.stderr and drained_hosts(s) == in_maintenance(s) == []
+    assert "safe to stop" not in s.cli("drain", "--host", "app1", "--force").stdout and in_maintenance(s)
+
+
+def test_a_server_on_loopback_is_drained_by_its_name(start_network, server, start_agent, tmp_path):
+    start_network(1)
+    s = server()
+    put(tmp_path / "services.d", "all.json", [{"name": "web"}, {"name": "db", "address": SERVER}])
+    start_agent(s, through=hosts.named("solo"))
+    wait_until(lambda: s.call("HOSTS") and listed(s, "web") and listed(s, "db"))
+    s.cli("drain", "--host", "solo")
+    assert drained_hosts(s) == [HERE] and served(s, "db") == []
+    s.cli("drain", "--host", "solo", "--off")
+
+    register(s, "api", "a", SERVER)
+    assert drain(s, "--host", HERE).returncode == REFUSED and drained_hosts(s) == []
+
+    assert "solo" in s.cli("hosts").stdout
+    with CliProcess(s, "drain", "--host", "solo", *NO_WAIT, "--except", "web", "--except", "db", "--except", "api") as d:
+        d.wait_line("draining, safe to stop")
+    assert served(s, "web") == served(s, "db") == served(s, "api") == []
+    s.cli("drain", "--host", "solo", "--off")
+    assert drained_hosts(s) == []
+
+
 # ── services that have stopped cleanly ──
 
 @pytest.mark.parametrize("host", [("--host", HERE), ("--self",)], ids=["--host", "--self"])
@@ -341,7 +409,6 @@ def test_a_repetition_awaits_a_missing_service_until_it_returns_or_is_excused(no
         assert release(s).returncode == release(s).returncode == REFUSED and served(s, "db") == [HERE]
         other.restart()
         keep(other, "db", "a")
-        other.cli("drain", *host)  # The whole play runs again.
         done = release(other)
         assert done.returncode == REFUSED and "web (it has not registered" in done.stderr
 
@@ -357,7 +424,20 @@ def test_a_repetition_awaits_a_missing_service_until_it_returns_or_is_excused(no
         assert release(s).returncode == 0
 
 
-def test_kept_services_are_merged_with_those_of_the_next_drain(server):
+@pytest.mark.parametrize("host", [("--host", HERE), ("--self",)], ids=["--host", "--self"])
+@pytest.mark.parametrize("ending", [("--off",), RELEASE], ids=["plain", "failed wait"])
+def test_a_later_drain_does_not_await_a_retired_service(server, host, ending):
+    s = server()
+    keep(s, "retired", "a"), keep(s, "db", "a")
+    s.cli("drain", *host)
+    s.call("DEREGISTER", "retired", "a")
+    assert drain(s, *host, *ending).returncode == (REFUSED if ending == RELEASE else 0)
+    s.cli("drain", *host)
+    s.cli("drain", *host, *RELEASE)
+    s.cli("drain", *host, *RELEASE)
+
+
+def test_kept_services_are_replaced_by_those_of_the_next_drain(server):
     s = server()
     for services in ["web2", "db"], ["web", "db"]:
         for service in services:
@@ -367,7 +447,7 @@ def test_kept_services_are_merged_with_those_of_the_next_drain(server):
         s.call("HOST", "10.0.0.9", "OFF")
         for service in services:
             s.call("DEREGISTER", service, "a")
-    assert sorted(s.call("HOST", "10.0.0.9", "SERVICES", "FORGET")) == ["db", "web", "web2"]
+    assert sorted(s.call("HOST", "10.0.0.9", "SERVICES", "FORGET")) == ["db", "web"]
     assert s.call("HOST", "10.0.0.9", "SERVICES") == []
 
 

@@ -247,8 +247,8 @@ def test_a_name_covers_what_its_agent_has_at_other_addresses(site):
     assert drained_hosts(s) == []
 
 
-@pytest.mark.parametrize("token, is_shared", [("app", True), ("app.2", True), ("other", False)])
-def test_a_name_never_drains_another_host_behind_nat(start_network, server, start_agent, tmp_path, token, is_shared):
+@pytest.mark.parametrize("token", ["app", "app.2", "other"])
+def test_a_name_never_drains_another_host_behind_nat(start_network, server, start_agent, tmp_path, token):
     network = start_network(3)
     tokens = write_secret(tmp_path / "tokens", "".join(f"{t} {t}-secret admin\n" for t in {"app", token}))
     s = server(options={"access.tokens": tokens})
@@ -262,11 +262,7 @@ def test_a_name_never_drains_another_host_behind_nat(start_network, server, star
                             write_secret(tmp_path / name, f"{own}-secret"), through=hosts.named(name))
         wait_until(lambda: served(s, "web") == [A, B] and s.cli(*as_app, "hosts").stdout.count("app") == 2)
 
-        done = s.cli(*as_app, "drain", "--host", "app1", check=False)
-        assert done.returncode == (REFUSED if is_shared else 0)
-        if is_shared:
-            assert served(s, "web") == [A, B]
-            s.cli(*as_app, "drain", *re.search(r"--host [\d.]+", done.stderr)[0].split())
+        s.cli(*as_app, "drain", "--host", "app1")
         assert served_to(network[2], s, "web") == [B]
 
         [keeper] = {i["keeper"] for i in json.loads(s.cli(*as_app, "ls", "web", "--json").stdout) if i["address"] == A}

@@ -257,7 +257,7 @@ def test_only_drains_the_instances_of_one_service(server):
 
     s.cli(*only)
     assert served(s, "web") == [TWO]
-    for words in "web a --only web", "--self --only a --only b", "--self --only a,b", "--self --only a --reason x":
+    for words in "web a --only web", "--self --only a --only b", "--self --only a,b", "--self --only a --tag x":
         assert s.cli("drain", *words.split(), check=False).returncode == USAGE
 
 

@@ -182,7 +182,7 @@ def test_a_lost_connection_names_the_instances_that_may_be_undrained(server, com
         s.call("REGISTER", name, "10.0.0.1", 80, "TTL", 0, "ID", "one")
     for name in "abd":
         s.call("DRAIN", name, "one")
-    drain = b"*3\r\n$5\r\nDRAIN\r\n$1\r\nb\r\n$3\r\none\r\n"
+    drain = b"*6\r\n$5\r\nDRAIN\r\n$1\r\nb\r\n$3\r\none\r\n"  # Its author and its time follow.
     with editing_proxy(other.registry_port, drain, b"*1\r\n$4\r\nQUIT\r\n") as address:
         done = other.cli("-s", address, command, backup(s), check=False)
     assert done.returncode == UNREACHABLE

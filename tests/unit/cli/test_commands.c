@@ -234,7 +234,8 @@ static void a_host_drains_itself_by_the_address_of_its_connection(void **state)
     expect("drain --self --json", CLI_OK,
            "> HOST @127.0.0.1 DRAIN\n< 0\nrollcall: warning: this host has no instances with this token\n"
            "> HOST @127.0.0.1\n" DENIED "{...\n");
-    expect("drain --self --off --json", CLI_OK, "> HOST @127.0.0.1 OFF\n< 1\n> HOST @127.0.0.1\n< []\n{...\n");
+    expect("drain --self --off --json", CLI_OK,
+           "> HOST @127.0.0.1 SERVICES FORGET\n< []\n> HOST @127.0.0.1 OFF\n< 1\n> HOST @127.0.0.1\n< []\n{...\n");
     expect("drain --self", CLI_REFUSED, "> HOST @127.0.0.1 DRAIN\n" DENIED);
     net_a->socket_error = ECONNREFUSED;
     expect("drain --self", CLI_UNREACHABLE, "rollcall: ...\n");

@@ -15,7 +15,7 @@ def register(s, service, one, *more, ttl="1h"):
 
 
 def explain(s, name):
-    return re.sub(r"(for|least|expired) \d\w*", r"\1 T", s.cli("explain", name).stdout).splitlines()
+    return re.sub(r"(for|least|expired|anonymous,) \d\w*", r"\1 T", s.cli("explain", name).stdout).splitlines()
 
 
 def passing(s, **request):
@@ -34,7 +34,8 @@ def test_every_instance_is_explained(server):
     for name in ("MY-web", "my_web.service.local.", "_my-web._tcp", "all.my_web"):
         assert explain(s, name) == ["4 instances of my_web, 1 of them included in responses.",
                                     "  b is excluded, critical for T: ttl 1h: disk full",
-                                    "  c is excluded, draining for T",
+                                    "  c is excluded, draining for T: the instance c of my-web is drained "
+                                    "(by anonymous, T ago)",
                                     "  d is excluded, starting for T: its checks have not passed yet",
                                     "  a is served, passing for T: nothing checks it"]
     register(s, "my_web", "a", "TAG", "v2")
@@ -108,7 +109,8 @@ def test_overrides_and_host_drains(server):
     s.cli("set", "web", "b", "--priority", "1")
     assert "standby" in explain(s, "web")[2]
     s.cli("drain", "--host", "10.0.0.5", "--reason", "new disk")
-    assert explain(s, "web")[1].endswith("its host is drained; new disk") and passing(s) == {"web": 0}
+    assert explain(s, "web")[1].endswith("the host 10.0.0.5 is drained (by anonymous, T ago): new disk")
+    assert passing(s) == {"web": 0}
 
 
 def test_shadowing_and_on_empty(server):

@@ -25,23 +25,28 @@ COMMANDS = [
            "LIST CONSISTENT", "NODES", "HEARTBEAT h1", "HOSTS",
            "WATCH", "WATCH * EVENTS", "WATCH * AUDIT", "SUBSCRIBE *", "PSUBSCRIBE p*", "UNSUBSCRIBE",
            "PUNSUBSCRIBE", "EVENTS", "AUDIT", "SILENCE", "EXPLAIN", "OVERRIDE", "HOST 10.9.9.9",
-           "AGENT d6a9494c568d", "FIND a 10.9.9.9", "ALERTS", "ALERTS LIST pay*"]),
+           "AGENT d6a9494c568d", "FIND a 10.9.9.9", "ALERTS", "ALERTS LIST pay*", "DRAINS", "EVENTS pay*",
+           "AUDIT pay*", "WATCH pay* EVENTS", "GROUP * REGION eu", "GROUP * REGION eu SERVICES"]),
     (READ, ["PICK payroll", "RESOLVE payroll", "RESOLVE all.payroll.service.local", "VIRTUAL payroll",
             "FIND a 10.9.9.9 payroll", "FIND a 10.9.9.9 payroll CONSISTENT",
             "LIST payroll", "LIST PayRoll CONSISTENT", "REGIONS payroll", "WATCH payroll",
             "WATCH payroll FROM 1", "WATCH payroll EVENTS", "WATCH payroll AUDIT", "SUBSCRIBE * payroll",
-            "EVENTS payroll", "AUDIT payroll COUNT 1", "QUERIES payroll TOP", "OVERRIDE payroll"]),
+            "EVENTS payroll", "AUDIT payroll COUNT 1", "QUERIES payroll TOP", "OVERRIDE payroll", "DRAINS payroll",
+            "GROUP payroll TAG blue", "GROUP payroll REGION eu"]),
     (READ, ["EXPLAIN payroll", "EXPLAIN x.payroll", "EXPLAIN _payroll._tcp"]),
     (WRITE, ["REGISTER payroll 10.9.9.9 81", "RENEW payroll a", "DEREGISTER payroll a", "DRAIN payroll a",
              "REPORT payroll a CRITICAL", "SILENCE payroll 1h", "OVERRIDE payroll a WEIGHT 2",
              "OVERRIDE payroll a RESET", "OVERRIDE payroll ANSWER all", "OVERRIDE payroll RESET",
-             "ALERTS DISMISS payroll"]),
+             "ALERTS DISMISS payroll", "DRAIN payroll a REASON x", "GROUP payroll TAG blue DRAIN",
+             "GROUP payroll TAG blue OFF", "GROUP payroll TAG blue SHARE 10", "GROUP payroll TAG * RESET",
+             "GROUP payroll REGION eu DRAIN FORCE", "GROUP payroll REGION eu OFF"]),
     (WRITE_SOME, ["HOSTINFO h1 app1 10.0.0.1 2.1.0 off", "HOSTINFO h1 GONE"]),
     (ADMIN, ["NOTIFY", "LIST payroll SECRETS", "SILENCE * 0", "SILENCE payroll* 0", "HOST 10.9.9.9 DRAIN",
              "HOST 10.9.9.9 OFF", "QUERIES *", "OVERRIDE payroll x WEIGHT 2 FORCE",
              "OVERRIDE payroll ANSWER all FORCE", "FLUSH", "FLUSH payroll", "FORGET a", "EXPLAIN pairoll",
              "SHARED", "SHARED SECRETS", "SHARED DIFF f [dns] FORCE", "SHARED APPLY f [dns] FORCE",
-             "ALERTS DISMISS *", "ZONE service.local"]),
+             "ALERTS DISMISS *", "ZONE service.local", "GROUP * REGION eu DRAIN", "GROUP * REGION eu SERVICES KEEP",
+             "GROUP * REGION eu OFF", "GROUP * REGION eu SERVICES FORGET"]),
     (ADMIN, ["TOKEN LIST", "TOKEN LIST HASHES", "TOKEN LIST USAGE", "TOKEN CLIENTS", "TOKEN REMAINS old",
              "DEREGISTER payroll x RELEASE", f"TOKEN CREATE new {'1' * 64} admin",
              f"TOKEN REPLACE new {'2' * 64} read=*", "TOKEN GRANT new write=web", "TOKEN REVOKE new",
@@ -49,7 +54,7 @@ COMMANDS = [
     (NODES, ["PEER 1 RENEW payroll a", "PEER 1 BY x RENEW payroll a", "NODE 1 a admin-secret"]),
 ]
 
-SERVICE = {"Name": "payroll", "ID": "a", "Address": "10.9.9.9", "Port": 80,
+SERVICE = {"Name": "payroll", "ID": "a", "Address": "10.9.9.9", "Port": 80, "Tags": ["blue"],
            "Check": {"CheckID": "beat", "TTL": "1h", "Status": "passing"}}
 EXTERNAL = {"Node": "far", "Address": "10.1.1.1", "Service": {"Service": "payroll", "ID": "b", "Address": "10.9.9.9"},
             "Check": {"CheckID": "remote", "Name": "remote", "ServiceID": "b", "Status": "passing"}}
@@ -62,14 +67,14 @@ ROUTES = [
            "/v1/catalog/node-services/{far}", "/v1/catalog/datacenters", "/v1/health/state/{any}",
            "/v1/health/node/{far}", "/v1/agent/services", "/v1/agent/checks", "/v1/agent/self", "/v1/agent/members",
            "/v1/status/leader", "/v1/status/peers", "/v1/kv/{key}", "/v1/query?name=static.service.local",
-           "/v1/overrides", "/v1/hosts", "/v1/instances", "/v1/host-instances/{10.9.9.9}",
+           "/v1/overrides", "/v1/hosts", "/v1/instances", "/v1/host-instances/{10.9.9.9}", "GET /v1/regions/{eu}",
            "/v1/kv/?keys", ("/v3/discovery:endpoints", {"resource_names": ["payroll"]})]),
     (ADMIN, ["/v1/explain/{pairoll}", "/v1/query?name=pairoll.service.local"]),
     (READ, ["/v1/explain/{payroll}", "/v1/explain/{a.payroll.service.local}"]),
     (READ, ["/v1/health/service/{payroll}", "/v1/catalog/service/{payroll}", "/v1/health/checks/{payroll}",
             "/v1/agent/service/{a}", "/v1/agent/health/service/name/{payroll}", "/v1/agent/health/service/id/{a}",
             "GET /v1/services/{payroll}", "/v1/prometheus/{payroll}", "/v1/events?service=payroll",
-            "/v1/history?service=payroll", "/v1/queries?name=payroll",
+            "/v1/history?service=payroll", "/v1/queries?name=payroll", "GET /v1/tags/{payroll}/{blue}",
             *(f"/v1/query?name={name}.service.local&type={kind}" for name, kind in (
                 ("payroll", "A"), ("a.payroll", "A"), ("all.payroll", "A"), ("_payroll._tcp", "SRV"), ("alias", "A"),
                 ("chain", "SRV"), ("x.wild", "A"), ("a.moved", "A"), ("mail", "MX")))]),
@@ -84,8 +89,10 @@ ROUTES = [
              ("/v1/catalog/deregister", {"Node": "far", "CheckID": "remote"}),
              "/v1/instances/{payroll}/{a}?drain=yes", "/v1/instances/{payroll}/{a}?weight=2",
              "PUT /v1/services/{payroll}?answer=all", "/v1/silences/{payroll}?duration=1h",
-             "DELETE /v1/alerts/{payroll}"]),
-    (ADMIN, ["/v1/hosts/{10.9.9.9}?drain=yes", "/v1/agent/maintenance?enable=true", "/v1/silences/{*}?duration=0"]),
+             "DELETE /v1/alerts/{payroll}", "PUT /v1/tags/{payroll}/{blue}?drain=no",
+             "PUT /v1/tags/{payroll}/{blue}?reset=yes", "PUT /v1/regions/{eu}?service=payroll&drain=yes"]),
+    (ADMIN, ["/v1/hosts/{10.9.9.9}?drain=yes", "/v1/agent/maintenance?enable=true", "/v1/silences/{*}?duration=0",
+             "PUT /v1/regions/{eu}?drain=yes"]),
 ]
 
 ZONE = """static A 192.0.2.1
@@ -100,7 +107,7 @@ mail MX 10 payroll
 @pytest.fixture
 def s(server, tmp_path):
     """A server with an alert, a silence and changes that mention the service payroll."""
-    s = server(files={"zone": ZONE},
+    s = server(files={"zone": ZONE}, config="[region eu]\n",
                options={"access.tokens": token_file(tmp_path), "dns.zone_file": "{directory}/zone"})
     s.admin = connect(s, "admin")
     restore(s)

@@ -21,6 +21,11 @@ def ls(s, *args):
     return json.loads(s.cli("ls", "--json", *args).stdout)
 
 
+def without_origin(overrides):
+    """test_group_drains.py checks the authors and the times of drains."""
+    return [{key: value for key, value in o.items() if key not in ("author", "time_us")} for o in overrides]
+
+
 def served(s):
     """Returns {id: (priority, weight)} from the SRV records."""
     rows = [record.split() for record in s.query_records("all.web.service.local", "SRV")]
@@ -66,7 +71,7 @@ def test_overrides_survive(server, tmp_path, event):
         s = server(options={"registry.allow_permanent": "no"})
         s.cli("restore", tmp_path / "backup")
         again = s.cli("restore", tmp_path / "backup").stdout
-        assert "registered 0 instances" in again and "overrides and host drains: 2 already set, 0 restored" in again
+        assert "registered 0 instances" in again and "drains and shares: 2 already set, 0 restored" in again
     if event in ("registration", "restore"):
         assert "state=maintenance" in s.cli("events", "--count", 1, "web").stdout
     assert served(s) == {"a": (2, 7)} and s.query_records("blue.web.service.local", "A") == ["10.0.0.1"]
@@ -165,7 +170,8 @@ def test_every_view_shows_overrides(server):
     s = server()
     fill(s)
     override(s, s)
-    assert ls(s, "--overrides") == json.loads(http_request(s, "GET", "/v1/overrides")[2]) == [
+    assert ls(s, "--overrides") == json.loads(http_request(s, "GET", "/v1/overrides")[2])
+    assert without_origin(ls(s, "--overrides")) == [
         {"service": "web", "id": "a", "weight": 7, "priority": 2}, {"host": "2001:db8::2", "reason": "disk"}]
     for (b,) in (ls(s, "--host", "10.0.0.2"), json.loads(http_request(s, "GET", "/v1/host-instances/10.0.0.2")[2])):
         assert (b["service"], b["id"], b["state"], b["host_drain"]) == ("web", "b", "maintenance", "disk")
@@ -259,7 +265,8 @@ def test_backup_describes_overrides(server):
     expected = [{"service": "gone", "id": "x", "priority": 3}, {"service": "web", "answer": "all"},
                 {"service": "web", "id": "a", "weight": 7, "priority": 2}, {"host": "2001:db8::2", "reason": "disk"},
                 {"host": "db.example.com", "reason": "two\nlines" + "\uefff" * 191}]
-    assert json.loads(text)["overrides"] == expected and [i["id"] for i in json.loads(text)["services"]] == ["a", "b"]
+    saved = json.loads(text)
+    assert without_origin(saved["overrides"]) == expected and [i["id"] for i in saved["services"]] == ["a", "b"]
 
     new, other = server(), server()
     assert "0 already set, 5 would be restored" in new.cli("restore", "-n", "-", stdin=text).stdout
@@ -267,7 +274,7 @@ def test_backup_describes_overrides(server):
     assert "registered 2 instances\n" in new.cli("restore", "-", stdin=text).stdout
     assert "set 5 overrides" in other.cli("import", "-", stdin=text).stdout
     assert ls(new, "--overrides") == ls(other, "--overrides") == ls(s, "--overrides")
-    assert json.loads(new.cli("backup", "-").stdout)["overrides"] == expected
+    assert json.loads(new.cli("backup", "-").stdout)["overrides"] == saved["overrides"]
 
     # The same registry has lost nothing, so what has changed since the backup stays.
     s.cli("drain", "--host", "2001:db8::2", "--off")
@@ -361,11 +368,11 @@ def test_invalid_input_changes_nothing(server):
                           ("set web a --answer all", "whole service"), ("set web --weight 2", "missing instance ID"),
                           ("set web", "--answer or --reset"), ("set web --answer all --reset", "--answer or --reset"),
                           ("set wbe --answer all", "run `rollcall ls` to list the services"),
-                          ("drain web a --reason x", "requires --host")):
+                          ("drain web a --off --reason x", "cannot be combined")):
         done = s.cli(*line.split(), check=False)
         assert done.returncode in (1, 2) and message in done.stderr, line
     for path in ("instances/web/a?weight=0", "instances/web/a?weight=2&drain=yes", "instances/web/a?reset=no",
-                 "instances/web/a?weight=2&priorty=1", "instances/web/a?drain=yes&reason=x",
+                 "instances/web/a?weight=2&priorty=1", "instances/web/a?weight=2&reason=x",
                  "services/web", "services/web?answer=", "services/web?answer=all&reset=yes", "services/web?reset=no",
                  "services/web?answer=all&weight=2", "instances/web/a?answer=all",
                  "hosts/10.0.0?drain=yes", "hosts/10.0.0.1", "hosts/10.0.0.1?weight=2", "agent/maintenance"):
@@ -432,9 +439,10 @@ def test_overrides_survive_crashes_and_a_restore_of_etcd(cluster, tmp_path):
     fill(c[0])
     c.etcd.ctl("snapshot", "save", str(tmp_path / "etcd.db"))
     override(c[1], c[0])
-    c[0].call("HOST", "10.9.9.9", "DRAIN")  # Its value in etcd is empty.
-    expected = [{"service": "web", "id": "a", "weight": 7, "priority": 2},
-                {"host": "10.9.9.9"}, {"host": "2001:db8::2", "reason": "disk"}]
+    c[0].call("HOST", "10.9.9.9", "DRAIN")
+    expected = ls(c[0], "--overrides")
+    assert without_origin(expected) == [{"service": "web", "id": "a", "weight": 7, "priority": 2},
+                                        {"host": "10.9.9.9"}, {"host": "2001:db8::2", "reason": "disk"}]
     keys = [f"/rollcall/settings/override/{key}" for key in ("host/10.9.9.9", "host/2001:db8::2", "instance/web/a")]
     assert c.etcd.keys("/rollcall/settings/") == keys and len(c.etcd.keys("/rollcall/instances/")) == 2
     assert "override_set  web a  weight=7  token=anonymous" in c[0].cli("events").stdout

@@ -105,7 +105,7 @@ static void rows_say_whether_an_instance_is_served_and_why(void **state)
     expect("\"id\":\"a\",\"state\":\"passing\",\"served\":true,\"reason\":\"passing\"");
     expect("\"a is served, passing for at least 5s: nothing checks it\"");
     expect("standby, because another instance has a lower priority value\"");
-    expect("\"drained is excluded, draining for at least 5s\"");
+    expect("\"drained is excluded, draining for at least 5s: the instance drained of web is drained\"");
     expect("\"state\":\"critical\",\"served\":false,\"reason\":\"critical\"");
     expect("\"failed is excluded, critical for at least 2s: ttl 1d\"");
     expect("\"state\":\"crashed\",\"served\":false,\"since_us\"");
@@ -120,8 +120,8 @@ static void drained_host_is_explained_with_its_reason(void **state)
     dns_fixture_event(&f.dns, &(struct event){.type = EVENT_OVERRIDE, .id = "10.0.0.1", .u.override.reason = "x"});
     dns_fixture_event(&f.dns, &(struct event){.type = EVENT_OVERRIDE, .id = "10.0.0.2"});
     explain("web");
-    expect(": its host is drained; x\"");
-    expect(": its host is drained; no reason given\"");
+    expect(": the host 10.0.0.1 is drained: x\"");
+    expect(": the host 10.0.0.2 is drained\"");
 }
 
 static void crash_loop_is_explained_while_the_instance_passes(void **state)

@@ -244,7 +244,7 @@ static void errors_describe_expected_input(void **state)
         {"RENEW web\n", "-BADARG RENEW does not take 1 argument; usage: RENEW <service> <id>"},
         {"RENEW web a b c d\n", "-BADARG RENEW does not take 5 arguments; usage: RENEW <service> <id>"},
         {"RENEW web a b\n", "-BADARG argument 3 (\"b\") must be HOLDER and a name"},
-        {"DRAIN web a OFF b\n", "-BADARG argument 3 (\"OFF\") must be OFF, or HOLDER and a name"},
+        {"DRAIN web a OFF b\n", "-BADARG argument 3 (\"OFF\") must be OFF, HOLDER and a name, or REASON and a text"},
         {"DEREGISTER web a HOLD 5s b\n", "-BADARG argument 5 (\"b\") must be HOLDER and a name"},
         {"REGISTER web\n", "-BADARG REGISTER does not take 1 argument; usage: REGISTER <service> [address] <port>"},
         {"REGISTER web 10.0.0.5 80 WIEGHT 3\n",
@@ -323,7 +323,7 @@ static void hello_chooses_the_protocol(void **state)
     expect("HELLO\n", "*20\r\n$6\r\nserver\r\n$8\r\nrollcall\r\n$7\r\nversion\r\n$5\r\n1.0.0\r\n$5\r\nproto\r\n:2\r\n$"
                       "2\r\nid\r\n:1\r\n"
                       "$4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n"
-                      "$17\r\nrollcall_protocol\r\n:1\r\n$13\r\nfeature_level\r\n:5\r\n$10\r\noverloaded\r\n:0\r\n");
+                      "$17\r\nrollcall_protocol\r\n:1\r\n$13\r\nfeature_level\r\n:6\r\n$10\r\noverloaded\r\n:0\r\n");
     expect_start("HELLO 3 SETNAME me\n", "%10\r\n$6\r\nserver\r\n");
     expect("CLIENT GETNAME\n", "$2\r\nme\r\n");
     expect_start("REGISTER web 10.0.0.5 80 ID a META k v\n", "*3");

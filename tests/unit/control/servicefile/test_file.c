@@ -240,7 +240,7 @@ static void overrides_are_read_only_when_allowed(void **state)
                  "web.json:1: overrides: a service file cannot set overrides; use `rollcall restore`\n");
 
     static const char target[] =
-        "web.json:1: overrides[0]: expected either \"service\", with or without \"id\", or \"host\"";
+        "web.json:1: overrides[0]: expected either \"service\", with or without \"id\", or \"host\", or \"region\"";
     assert_refused("{\"overrides\": [{\"weight\": 1}]}", target);
     assert_refused("{\"overrides\": [{\"host\": \"a\", \"id\": \"a\"}]}", target);
     assert_refused("{\"overrides\": [{\"host\": \"a\", \"service\": \"a\"}]}", target);

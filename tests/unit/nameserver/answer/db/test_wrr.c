@@ -60,10 +60,10 @@ static void every_member_gets_a_slot(void **state)
         sum += weights[i] = 1 + rng_below(&rng, 60000);
     struct wrr_schedule s;
     wrr_init(&s, weights, 5000);
-    assert_int_equal(s.n, 20000);
+    assert_int_equal(s.n, 80000);
     count(&s);
     for (int i = 0; i < 5000; i++) {
-        double share = 20000.0 * weights[i] / (double)sum;
+        double share = 80000.0 * weights[i] / (double)sum;
         assert_true(counts[i] >= 1 && counts[i] <= share + 1.5 && counts[i] >= share * 0.95 - 1.5);
     }
     wrr_fini(&s);
@@ -107,15 +107,31 @@ static void expect_counts(const uint32_t *weights, uint32_t n, const uint32_t *e
     wrr_fini(&s);
 }
 
-static void spare_slots_go_to_the_largest_remainders(void **state)
+static void each_count_is_within_one_of_the_exact_share(void **state)
 {
     /* The exact shares are 819.04, 1228.55 and 2048.41. */
     expect_counts((uint32_t[]){2000, 3000, 5002}, 3, (uint32_t[]){819, 1229, 2048});
     /* After the last has taken one slot, the shares are 1023.75, 1023.75 and 2047.5. */
-    expect_counts((uint32_t[]){2001, 2001, 4002, 1}, 4, (uint32_t[]){1024, 1024, 2047, 1});
-    expect_counts((uint32_t[]){3000, 3000, 2999}, 3, (uint32_t[]){1366, 1365, 1365});
+    expect_counts((uint32_t[]){2001, 2001, 4002, 1}, 4, (uint32_t[]){1023, 1024, 2048, 1});
+    expect_counts((uint32_t[]){3000, 3000, 2999}, 3, (uint32_t[]){1365, 1366, 1365});
     /* The first member falls below one slot only after the second has taken one. */
     expect_counts((uint32_t[]){16, 1, 65519}, 3, (uint32_t[]){1, 1, 4094});
+}
+
+/* Each light member's exact share is 1.4 slots, so rounding them alike would lose 2 of their 7 points. */
+static void members_of_equal_weight_get_the_right_total(void **state)
+{
+    static uint32_t weights[300];
+    for (int i = 0; i < 300; i++)
+        weights[i] = i < 200 ? 1401 : 38159;
+    struct wrr_schedule s;
+    wrr_init(&s, weights, 300);
+    count(&s);
+    uint32_t n_light = 0;
+    for (int i = 0; i < 200; i++)
+        n_light += counts[i];
+    assert_in_range(1000 * n_light / s.n, 67, 69);
+    wrr_fini(&s);
 }
 
 static void step_is_coprime_and_near_the_golden_ratio(void **state)
@@ -137,7 +153,8 @@ static void members_of_equal_weight_are_spread_over_the_cycle(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(spare_slots_go_to_the_largest_remainders),
+        cmocka_unit_test(each_count_is_within_one_of_the_exact_share),
+        cmocka_unit_test(members_of_equal_weight_get_the_right_total),
         cmocka_unit_test(step_is_coprime_and_near_the_golden_ratio),
         cmocka_unit_test(members_of_equal_weight_are_spread_over_the_cycle),
         cmocka_unit_test(equal_weights_need_no_slots),
