@@ -28,7 +28,9 @@ LINES = [
     "doctor --root fol[der]", "run --port 1 -- rollcall-clu[ster]", "cluster inv[ite]",
     "cluster invite --with[-ca-key]", "cluster invite --ho[st]", "cluster ca sw[itch]", "status regis[try]",
     "set web --answer=ba[lanced]", "run --service=we[b]", "cluster join sample[.json]", "cluster ca add []",
-    "resolver en[able]", "status al[l]", "ls --checks we[b]",
+    "resolver en[able]", "status al[l]", "ls --checks we[b]", "drain we[b]", "ls web [blue]", "set web [blue]",
+    "events we[b]", "drain web --ta[g]", "drain web --tag can[ary]", "set web --tag can[ary]", "ls web --tag=st[able]",
+    "set web --tag canary --sh[are]", "drain web --region [eu]", "ls --reg[ion]",
 ]
 
 
@@ -76,7 +78,7 @@ def terminal(shell, directory):
 @pytest.mark.parametrize("shell", [bash, pytest.param(zsh, marks=pytest.mark.extended)])
 def test_completion(server, tmp_path, shell):
     s = server()
-    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "blue", "TTL", 0)
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "blue", "TTL", 0, "TAG", "canary", "TAG", "stable", "REGION", "eu")
     (tmp_path / "sample.json").touch()
     (tmp_path / "folder").mkdir()
     # With the completion's own timeout, a slow machine would lose the names from the server.
