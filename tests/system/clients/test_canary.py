@@ -39,8 +39,8 @@ def test_canary_and_host_restart(server, lone_host):
         return responses[first:first + n].count(CANARY)
 
     def start(name, address):
-        unit = stack.enter_context(CliProcess(s, "run", "--service", "web", "--id", name, "--address", address,
-                                              "--port", 80, "--drain-wait", 0, "--",
+        unit = stack.enter_context(CliProcess(s, "run", "--service", "web", "--id", name, "--tag", name,
+                                              "--address", address, "--port", 80, "--drain-wait", 0, "--",
                                               sys.executable, "-c", BACKEND, address))
         unit.wait_error("registered web")
         return unit
@@ -50,12 +50,12 @@ def test_canary_and_host_restart(server, lone_host):
         start("stable", STABLE)
         traffic = stack.enter_context(ThreadPoolExecutor()).submit(send_traffic)
         try:
-            s.cli("set", "web", "stable", "--weight", 99)
+            s.cli("set", "web", "--tag", "canary", "--share", "10%")
             canary = start("canary", CANARY)
-            assert 1 <= canary_requests(200) <= 4
-            s.cli("set", "web", "canary", "--weight", 99)
+            assert 17 <= canary_requests(200) <= 23
+            s.cli("set", "web", "--tag", "canary", "--share", "50%")
             assert 45 <= canary_requests(100) <= 55
-            s.cli("set", "web", "stable", "--priority", 1)
+            s.cli("set", "web", "--tag", "canary", "--share", "100%")
             assert canary_requests(50) == 50
 
             s.cli("drain", "--host", CANARY, "--wait")
@@ -65,7 +65,7 @@ def test_canary_and_host_restart(server, lone_host):
             start("canary", CANARY)
             assert canary_requests(50) == 0 and CANARY not in responses[drained:]
             s.cli("drain", "--host", CANARY, "--off")
-            s.cli("set", "web", "stable", "--priority", 0)
+            s.cli("set", "web", "--tag", "canary", "--share", "50%")
             assert 45 <= canary_requests(100) <= 55
         finally:
             stopping.set()

@@ -22,6 +22,7 @@ AGENT_SECTIONS = ["Register packaged daemons", "Register containers", "Deploy wi
 RENAME_SECTION = "Rename or retire a service"
 DATABASE_SECTION = "Follow a database's primary"
 REGION_SECTIONS = ["Regions", "Failover between data centers"]
+STAGING_SECTION = "Staging and production"
 SITE_DNS = """options { listen-on { 127.0.0.2; }; listen-on-v6 { none; }; pid-file none; directory "/var/lib";
     validate-except { "service.local"; }; forward only; forwarders { 127.0.0.99; }; };
 controls { };
@@ -266,7 +267,8 @@ def test_applications(terminal):
 
 @pytest.mark.extended
 def test_hosts(terminal):
-    guide = part_of("hosts", terminal, without=["Add hosts", "Check the result", "With a standalone server"])
+    guide = part_of("hosts", terminal,
+                    without=["Add hosts", "Check the result", "With a standalone server", STAGING_SECTION])
     terminal.start_server()
     terminal.run("rollcall register web 10.0.0.5 80 --ttl 0")
     terminal.write("shared.conf", guide.take("[dns]"))
@@ -277,6 +279,26 @@ def test_hosts(terminal):
     terminal.write("/etc/resolv.conf", "nameserver 127.0.0.1\n" + guide.take("search"))
     terminal.wait("getent hosts web", "10.0.0.5 web.service.local")
     guide.finish()
+
+
+def test_hosts_staging(terminal):
+    guide = part_of("hosts", terminal, only=[STAGING_SECTION])
+    terminal.run("ip address add 10.9.0.1/32 dev lo")
+    terminal.start("rollcalld --dev --dns 10.9.0.1:53 --registry 127.0.0.1:5390 --http 127.0.0.1:0")
+    terminal.wait("rollcall -s 127.0.0.1:5390 register db 10.9.0.20 5432 --ttl 0")
+    terminal.run("rollcall -s 127.0.0.1:5390 register catalog 10.9.0.21 80 --ttl 0")
+    terminal.start_server()
+    terminal.write("/etc/rollcall/rollcalld.conf", guide.take("[forward"))
+    terminal.run("systemctl reload rollcalld")
+    terminal.run("rollcall register db 10.0.0.20 5432 --id a --ttl 0 --check 'ttl 1h' && rollcall report db a passing")
+    guide.finish()
+
+    serves(terminal, "catalog.prod", "10.9.0.21")
+    terminal.run("dig @127.0.0.1 catalog.service.local", "... NXDOMAIN ... ANSWER: 0, ...")
+    for loss in "report db a critical", "drain db a", "deregister db a":
+        terminal.run(f"rollcall {loss}")
+        terminal.run("dig @127.0.0.1 db.service.local", "... ANSWER: 0, ...")
+    serves(terminal, "db.prod", "10.9.0.20")
 
 
 @pytest.mark.soak
@@ -407,6 +429,8 @@ def test_operations_monitoring(terminal):
     request = "curl -sS -x '' -H 'Host: rollcall.example.com' 127.0.0.1:8500/v1/catalog/services"
     terminal.run(request, "... rejected to prevent DNS rebinding ...")
     guide.run("rollcall status")
+    terminal.run("ip address add 10.0.0.1/32 dev lo")
+    terminal.start("nc -lk 10.0.0.1 80")
     terminal.run("rollcall register web 10.0.0.1 80 --id a --ttl 0")
     terminal.run("rollcall register web 10.0.0.2 80 --id b --ttl 0 --check 'ttl 1h'")
     terminal.run("rollcall report web b passing && rollcall report web b critical 'disk full'")
@@ -434,14 +458,33 @@ def test_operations_monitoring(terminal):
 def test_operations(terminal):
     guide = part_of("operations", terminal, only=MOVING_TRAFFIC)
     terminal.start_server()
-    terminal.run("rollcall register web 10.0.0.5 80 --id stable --ttl 0")
-    terminal.run("rollcall register web 10.0.0.6 80 --id canary --ttl 0")
-    guide.run("sudo rollcall set web stable --priority")
-    serves(terminal, "web", "10.0.0.6")
+    regular, canaries = "10.0.0.5 10.0.0.6 10.0.0.7 10.0.0.8", "10.0.1.1 10.0.1.2"
+    start_canaries = f"for a in {canaries}; do rollcall register web $a 80 --ttl 0 --tag canary; done"
+    remove_canaries = f"for a in {canaries}; do rollcall deregister web $a; done"
+    terminal.run(f"for a in {regular}; do rollcall register web $a 80 --ttl 0; done")
+    guide.run("sudo rollcall set web --tag canary --share 10%")
+    terminal.run(start_canaries)
+    guide.run("sudo rollcall set web --tag canary --share 100%")
+    serves(terminal, "web", canaries)
+
+    guide.run("sudo rollcall drain web --tag canary --wait")
+    terminal.run(f"{remove_canaries} && {start_canaries}")
+    serves(terminal, "web", regular)
+    terminal.run("rollcall drain web --tag canary --off")  # The guide continues as if there had been no rollback.
+    serves(terminal, "web", canaries)
+
+    guide.run("sudo rollcall drain web --tag canary --wait")
+    serves(terminal, "web", regular)
+    terminal.run(remove_canaries)
+    guide.run("sudo rollcall drain web --tag canary --off")
+    terminal.run(start_canaries)
+    serves(terminal, "web", f"{regular} {canaries}")
+    terminal.run(remove_canaries)
+
     guide.run("rollcall ls --host")
-    serves(terminal, "all.web", "10.0.0.6")
+    serves(terminal, "web", regular.removeprefix("10.0.0.5"))
     guide.run("sudo rollcall drain --host")
-    serves(terminal, "web", "10.0.0.5 10.0.0.6")
+    serves(terminal, "web", regular)
     guide.run("rollcall events")
 
     terminal.run("rollcall token create ops admin --yes >ops.token && export ROLLCALL_TOKEN_FILE=ops.token")
@@ -467,7 +510,6 @@ def test_dns_names(terminal):
 @pytest.mark.soak
 def test_balancing_regions(terminal):
     guide = part_of("balancing", terminal, only=REGION_SECTIONS)
-    add_programs(terminal, "jq")
     regions = guide.take("[region eu]")
     terminal.write("/etc/rollcall/rollcalld.conf", regions)
     terminal.write("/etc/rollcall/samples/rollcalld.conf", regions)
@@ -478,8 +520,11 @@ def test_balancing_regions(terminal):
     # Expired leases count only after five minutes, so these instances have failed instead, and are still registered.
     shares = guide.take("REGION").replace("eu      3       3", "eu 3 9")
     terminal.wait("rollcall ls web", f"... {shares} ...")
+    guide.run("sudo rollcall drain --region eu --wait")
+    terminal.run("rollcall ls web | grep -c '^10-1-.*maintenance'", "9")
+    terminal.run("for id in 10-1-0-{1..6}-80; do rollcall report web $id passing; done")
     guide.finish()
-    terminal.run("rollcall ls web | grep -c '^10-1-.*draining'", "9")
+    terminal.run("rollcall ls web | grep -c '^10-1-.*passing'", "9")
 
 
 @pytest.mark.soak
