@@ -8,8 +8,8 @@
 
 /* ── the instances of a key ── */
 
-/* Returns whether `key` selects an instance that the client may read, and that the drains of `others` would miss. A node
- * of the previous release misses those that only have their agent at a drained address. */
+/* Returns whether `key` selects an instance that the client may read, and that the drains of `others` would miss. A
+ * node of the previous release misses those that only have their agent at a drained address. */
 static bool selects_more(const struct render_context *context, const char *key, const struct host_keys *others)
 {
     struct override_host host;

@@ -1,5 +1,5 @@
-/* rollcall ls lists the services, the instances and checks of one service, the instances that a drain would take, or the
- * overrides. */
+/* rollcall ls lists the services, the instances and checks of one service, the instances that a drain would take, or
+ * the overrides. */
 #include <fnmatch.h>
 #include <stdio.h>
 #include <string.h>

@@ -21,8 +21,9 @@ enum release_outcome {
 };
 
 /* Fails if a drain remains after --off, and prints the commands that end it. If --off `has_ended_drain` of a host,
- * those of single instances and tags cause only a warning, because maintenance must not end them. For a tag or a region,
- * all do, if any of its instances is back. *out has the outcome of an earlier call, or RELEASE_COMPLETE, so that the warning is not repeated. */
+ * those of single instances and tags cause only a warning, because maintenance must not end them. For a tag or a
+ * region, all do, if any of its instances is back. *out has the outcome of an earlier call, or RELEASE_COMPLETE, so
+ * that the warning is not repeated. */
 int coverage_verify_release(struct cli *cli, const struct disruption_scope *scope, bool has_ended_drain,
                             enum release_outcome *out);
 

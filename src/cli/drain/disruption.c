@@ -616,8 +616,8 @@ static bool has_service(const struct reply *listing, const char *service)
     return false;
 }
 
-/* Awaits the services in `taken_out` that the host or region lacks. It has `n_present` services. A drain that had no room for all
- * names gives only their number. */
+/* Awaits the services in `taken_out` that the host or region lacks. It has `n_present` services. A drain that had no
+ * room for all names gives only their number. */
 static void await_taken_out(struct assessment *a, const struct reply *listing, size_t n_present,
                             const struct reply *taken_out)
 {

@@ -364,8 +364,8 @@ static void judge_count(struct alert_tracker *tracker, const struct occasion *o)
 
 /* ── services ── */
 
-/* Returns the drain of a tag that keeps an instance out of an empty name, or NULL. Such a drain outlasts a rollback, and
- * takes a later release that reuses the tag. The drain of a host, a region or an instance is an intended gap. */
+/* Returns the drain of a tag that keeps an instance out of an empty name, or NULL. Such a drain outlasts a rollback,
+ * and takes a later release that reuses the tag. The drain of a host, a region or an instance is an intended gap. */
 static const struct override *find_emptying_drain(const struct service *s)
 {
     if (s->n_healthy > 0 || s->by_state[STATE_MAINTENANCE] == 0)

@@ -54,7 +54,7 @@ def drain(s, *words):
 
 
 def drained_hosts(s):
-    return [override["host"] for override in json.loads(s.cli("ls", "--overrides", "--json").stdout)]
+    return [override["host"] for override in ls(s, "--overrides") if "host" in override]
 
 
 def follow_refusal(s, *words):
@@ -363,8 +363,9 @@ def test_a_server_on_loopback_is_drained_by_its_name(start_network, server, star
     assert drain(s, "--host", HERE).returncode == REFUSED and drained_hosts(s) == []
 
     assert "solo" in s.cli("hosts").stdout
-    with CliProcess(s, "drain", "--host", "solo", *NO_WAIT, "--except", "web", "--except", "db", "--except", "api") as d:
-        d.wait_line("draining, safe to stop")
+    excepted = "--except", "web", "--except", "db", "--except", "api"
+    with CliProcess(s, "drain", "--host", "solo", *NO_WAIT, *excepted) as accepted:
+        accepted.wait_line("draining, safe to stop")
     assert served(s, "web") == served(s, "db") == served(s, "api") == []
     s.cli("drain", "--host", "solo", "--off")
     assert drained_hosts(s) == []

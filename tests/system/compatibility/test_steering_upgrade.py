@@ -69,7 +69,7 @@ def test_a_new_client_says_why_an_old_node_refuses(server, previous_release):
         done = s.cli(*words, check=False)
         assert done.returncode == REFUSED and "upgrade" in done.stderr, words
     s.cli("drain", "--host", f"{OLD}1")
-    assert served_ids(s) == ["canary1"] and "is drained" in s.cli("ls", "web").stdout
+    assert served_ids(s) == ["canary1"] and [o["host"] for o in ls(s, "--overrides")] == [f"{OLD}1"]
 
 
 def test_an_old_node_follows_an_instances_drain_with_a_reason(cluster, previous_release):

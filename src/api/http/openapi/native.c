@@ -167,7 +167,7 @@ const struct api_type api_native_types[] = {
         {"time_us", "optional integer", TIME},
         {"effects", "optional array of ShareEffect", NULL})},
     {"ShareEffect", "What a share comes to for some clients.", .members = API_MEMBERS(
-        {"region", "null or string", "That of the clients. Null stands for those outside all regions, and for exports."},
+        {"region", "null or string", "That of the clients. Null stands for those outside all regions, and exports."},
         {"share", "integer", "The percentage that the tag really gets."},
         {"tagged others", "integer", "The served instances on each side."},
         {"overloaded", "optional one of tagged others", "The side that gets more than twice its usual traffic."})},

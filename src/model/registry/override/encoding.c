@@ -72,8 +72,8 @@ static void key_of(const struct override *o, char out[SETTING_KEY_MAX + 1])
     override_key(o->target, name, is_group_drain ? o->group : o->id, out);
 }
 
-/* Ends a line with as many services as the other fields leave room for. The value begins at `value`, and has been written
- * up to `end`. Returns its new end. */
+/* Ends a line with as many services as the other fields leave room for. The value begins at `value`, and has been
+ * written up to `end`. Returns its new end. */
 static char *encode_services(const struct override *o, const char *value, char *end)
 {
     size_t n_later = strlen("\ntoken \nreason ") + strlen(o->token) + strlen(o->reason);
