@@ -79,8 +79,9 @@ void render_service_fields(struct writer *w, const struct render_context *contex
     const struct override *o = registry_service_override(context->registry, name);
     if (o != NULL)
         writer_text(w, "override_answer", answer_mode_names[o->answer]);
-    if (s != NULL && s->share != NULL)
-        render_override(w, "share", context, s->share);
+    const struct override *share = s != NULL ? s->share : registry_service_share(context->registry, name);
+    if (share != NULL)
+        render_override(w, "share", context, share);
 }
 
 void render_service(struct writer *w, const struct render_context *context, const struct service *s)

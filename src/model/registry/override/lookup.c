@@ -57,6 +57,14 @@ const struct override *registry_service_override(const struct registry *r, const
     return override_find(r, OVERRIDE_SERVICE, folded, "");
 }
 
+const struct override *registry_service_share(const struct registry *r, const char *service)
+{
+    char folded[FOLDED_MAX];
+    if (fold_name(service, folded) == 0)
+        return NULL;
+    return override_find(r, OVERRIDE_SHARE, folded, "");
+}
+
 /* ── the drains of an instance ── */
 
 /* Leaves room for the instance's own drain. */

@@ -201,6 +201,8 @@ void instance_list_drains(const struct instance *i, struct instance_drains *out)
 bool instance_own_drain(const struct instance *i, struct override *out);
 /* Returns the override of a service's answer mode, or NULL. The service need not exist. */
 const struct override *registry_service_override(const struct registry *r, const char *service);
+/* Returns the share of one of its tags, or NULL. It lasts while the service has no instances. */
+const struct override *registry_service_share(const struct registry *r, const char *service);
 
 /* Returns the option with which a service's responses would not follow this share, such as "answer = all", or NULL. */
 const char *share_obstacle(enum answer_mode mode, enum answer_order order, unsigned percent);

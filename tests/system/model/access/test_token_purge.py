@@ -70,6 +70,18 @@ def test_purge(server, tmp_path):
     send(s, admin.secret, "REGISTER db 10.0.0.2 2 ID gone")
 
 
+def test_purge_undoes_shares_and_the_drains_of_tags_and_regions(server, tmp_path):
+    s = server()
+    admin = Admin(s, tmp_path)
+    send(s, admin.secret, "REGISTER web 10.0.0.1 0 ID a TTL 0 TAG canary REGION eu", "GROUP web TAG old DRAIN FORCE")
+    send(s, admin.create(s, "app1", "write=*"), "GROUP web TAG canary SHARE 10", "GROUP web TAG canary DRAIN",
+         "GROUP web REGION eu DRAIN", "GROUP * REGION eu DRAIN")
+    kinds = sorted(kind for kind, _, _ in remains(admin, s, "--yes", "--purge"))
+    assert kinds == ["region_drain", "region_drain", "share", "tag_drain"]
+    assert [o["tag"] for o in json.loads(admin.cli(s, "ls", "--overrides", "--json").stdout)] == ["old"]
+    assert s.query_records("web.service.local") == ["10.0.0.1"]
+
+
 @pytest.mark.parametrize("store, event", [("sqlite", "restart"), ("sqlite", "replace"), ("memory", "replace")])
 def test_authors_outlast_the_process(server, tmp_path, store, event):
     path = {"store.path": "{directory}/registry.db"} if store == "sqlite" else {}

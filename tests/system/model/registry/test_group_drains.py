@@ -271,7 +271,8 @@ def test_a_whole_region_needs_the_right_to_all_services(server, tmp_path):
 
     s.cli(*app, "drain", "web", "--region", "eu")
     s.cli(*app, "drain", "web", "--tag", "canary")
-    s.cli(*app, "set", "web", "--tag", "canary", "--share", 5)
+    s.redis(password="app-secret-1").execute_command("GROUP", "web", "TAG", "canary", "SHARE", 5, "BY", "ops", 1)
+    assert [o["author"] for o in ls(s, *app, "--overrides") if "share" in o] == ["app"]
 
 
 def test_http(regional):

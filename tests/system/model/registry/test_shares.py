@@ -220,6 +220,9 @@ def test_http(server):
     assert (found["tag"], found["share"], found["reason"], found["effects"][0]["share"]) == ("canary", 10, "<b>", 10)
     for query in "share=101", "share=5&drain=yes", "share=5&reset=yes", "":
         assert http_request(s, "PUT", f"/v1/tags/web/canary?{query}")[0] == 400, query
+    for name in served_ids(s):
+        s.call("DEREGISTER", "web", name)
+    assert json.loads(http_request(s, "GET", "/v1/services/web")[2])["share"]["share"] == 10
     assert http_request(s, "PUT", "/v1/tags/web/canary?reset=yes")[0] == 200
     assert ls(s, "--overrides") == []
 
