@@ -76,6 +76,14 @@ shut_down() {
     done
 }
 
+# The network namespace outlasts the host, so this removes the links and rules that a real machine would forget.
+reset_network() {
+    for link in $(ip -n "$1" -brief link | awk -F '[@ ]' '$1 != "lo" && $1 != "eth0" { print $1 }'); do
+        ip -n "$1" link delete "$link" 2>/dev/null || : # It may have gone with its peer.
+    done
+    nsenter --net="/run/netns/$1" chroot "$work/root" nft flush ruleset
+}
+
 # Disconnects a host, kills it and discards its disk.
 destroy() {
     ip link delete "to-$1"
