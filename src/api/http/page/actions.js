@@ -3,7 +3,7 @@
 
 import {reconnect, refresh} from "./connection.js"
 import {show_dialog} from "./dialog.js"
-import {fold} from "./dom.js"
+import {drain_text, fold, instance_path} from "./dom.js"
 import {model} from "./model.js"
 import {REFUSALS, failure, failure_text, request, store_token, stored_token} from "./net.js"
 import {endpoints} from "./search.js"
@@ -120,6 +120,11 @@ export const drain = (service, id) => (drains = drains.then(() => act({what: `dr
 
 /** @type {InstanceAction} */
 export const undrain = (service, id) => act({what: `undrain ${id}`, service,
+  ask: async () => {
+    const others = (await look_up(service, id)).instance.drains?.filter((d) => !d.draining) ?? []
+    return others.length > 0 ? {title: `End only the drain of ${id} itself?`, yes: "End its own drain",
+      text: `${id} will still get no traffic: ${others.map(drain_text).join("; ")}`} : null
+  },
   write: () => ({method: "PUT", path: api_path(["instances", service, id], {drain: "no"}), words: ["drain", "--off", service, id]})})
 
 /** @type {InstanceAction} */
@@ -134,18 +139,19 @@ export const deregister = (service, id) => act({what: `deregister ${id}`, servic
 // Names the services that have healthy instances only on this host.
 /** @type {(host: string) => Promise<string>} */
 async function services_only_on(host) {
-  /** @type {(Instance & {service: string})[]} */
-  const all = (await request("/v1/instances")).data
-  const healthy = all.filter((i) => ["passing", "warning"].includes(i.state))
+  /** @type {{data: (Instance & {service: string})[]}[]} */
+  const [all, on_host] = await Promise.all([request("/v1/instances"), request(api_path(["host-instances", host]))])
+  const taken = new Set(on_host.data.map(instance_path))
+  const healthy = all.data.filter((i) => ["passing", "warning"].includes(i.state))
   const only = new Set(healthy.map((i) => i.service))
-  for (const i of healthy) if (![...i.address.split(","), ...i.resolved ?? []].map(fold).includes(fold(host))) only.delete(i.service)
+  for (const i of healthy) if (!taken.has(instance_path(i))) only.delete(i.service)
   return only.size > NAMED_MAX ? `${only.size} services` : [...only].sort().join(", ")
 }
 
 /** @type {NamedAction} */
 export const drain_host = (host) => act({what: `drain ${host}`, service: "*",
   ask: () => services_only_on(host).then((emptied) => ({title: `Drain ${host}?`, yes: "Drain", fields: [{name: "reason", label: "Reason (optional)"}],
-    text: "All instances with this address, including future ones, are excluded from DNS responses until you undrain the host." +
+    text: "All instances of this host, including future ones, are excluded from DNS responses until you undrain the host." +
       (emptied && ` No healthy instance will remain of ${emptied}.`)})),
   write: ({reason}) => ({method: "PUT", path: api_path(["hosts", host], {drain: "yes", ...(reason && {reason})}),
     words: ["drain", "--host", host, reason && `--reason=${reason}`]})})

@@ -3,7 +3,7 @@
 // Failures are read from the alert history, which gives their reasons, outlasts a restart of the server, and does not lose
 // them to a burst of registrations. All other rows come from the event stream.
 
-import {$, duration, fold, service_url, time_text} from "./dom.js"
+import {$, duration, fold, instance_path, selection_text, service_url, time_text} from "./dom.js"
 import {model} from "./model.js"
 import {h, render} from "./render.js"
 import {read} from "./resources.js"
@@ -15,8 +15,7 @@ const PINNED_US = 86400e6 // a resolved failure, an expiry or a crash stays amon
 const REPLACE_MERGE_US = 2e6 // some clients add checks to a registration with further requests
 
 const is_shown = (c) => model.selected === null || ("service" in c && fold(c.service) === fold(model.selected))
-const instance_key = (c) => fold(`${c.service}/${c.id}`)
-const event_key = (c) => `${instance_key(c)}/${c.time_us}` // the same for a change and the alert that it causes
+const event_key = (c) => `${instance_path(c)}/${c.time_us}` // the same for a change and the alert that it causes
 
 // Only an override has a kind such as "override_set" or "host_drained", and no state.
 const is_override = (c) => !("new" in c)
@@ -34,13 +33,13 @@ function merge_steps(steps) {
   const merged = []
   const latest = new Map() // by instance
   for (const step of steps) {
-    const first = latest.get(instance_key(step))
+    const first = latest.get(instance_path(step))
     if (first && continues(first, step)) {
       const kind = step.kind === "deregistered" ? "drained, deregistered" : first.kind
       Object.assign(first, step, {kind})
     } else {
       merged.push({...step})
-      latest.set(instance_key(step), merged.at(-1))
+      latest.set(instance_path(step), merged.at(-1))
     }
   }
   return merged
@@ -56,8 +55,8 @@ function change_text(c) {
 
 function override_row(c) {
   const values = ["weight", "priority", "answer"].filter((name) => name in c).map((name) => `${name} ${c[name]}`)
-  const text = [c.kind.replace("_", " "), ...values, c.reason, c.token && `by ${c.token}`].filter(Boolean).join(", ")
-  return {...c, state: c.kind === "host_drained" ? "maintenance" : "none", text}
+  const text = [c.kind.replace("_", " "), ...values, "share" in c && `${c.share} %`, c.reason, c.token && `by ${c.token}`].filter(Boolean).join(", ")
+  return {...c, id: c.host ? "" : c.id ?? selection_text(c), state: c.kind.endsWith("_drained") ? "maintenance" : "none", text}
 }
 
 const OUTCOMES = {passing: "recovered", restored: "recovered", removed: "removed"} // the events that resolve a failure
@@ -67,16 +66,16 @@ function failure_rows(alerts) {
   const rows = []
   const open = new Map() // by instance
   for (const a of alerts.filter((a) => a.service && a.id)) {
-    const previous = open.get(instance_key(a))
+    const previous = open.get(instance_path(a))
     const outcome = OUTCOMES[a.event]
-    open.delete(instance_key(a))
+    open.delete(instance_path(a))
     const is_crash_loop = previous?.event === "crashed" && a.event === "crashed"
     if (is_crash_loop) rows.splice(rows.indexOf(previous), 1) // the new event's reason counts the crashes
     if (previous) Object.assign(previous, {state: "warning", ended: a})
     if (previous && outcome) previous.text += `, ${outcome} after ${duration((a.time_us - previous.time_us) / 1000)}`
     if (outcome) continue
     rows.push({...a, state: "critical", text: a.event, detail: a.reason})
-    open.set(instance_key(a), rows.at(-1))
+    open.set(instance_path(a), rows.at(-1))
   }
   return rows
 }
@@ -92,7 +91,7 @@ function pinned_rows(failures) {
 function element(row) {
   return h("li", {key: `${row.service}/${row.id}/${row.time_us}`, "data-state": row.state},
     h("time", {title: new Date(row.time_us / 1000).toLocaleString("en-GB")}, time_text(row.time_us / 1000)),
-    "host" in row ? h("code", {}, row.host) : h("a", {href: service_url(row.service)}, row.service), h("code", {}, row.id),
+    row.service ? h("a", {href: service_url(row.service)}, row.service) : h("code", {}, row.host ?? "all services"), h("code", {}, row.id),
     h("span", {}, row.text, row.detail && h("small", {}, ` ${row.detail}`)))
 }
 

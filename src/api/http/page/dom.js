@@ -22,6 +22,21 @@ export function time_text(ms) {
   return time.toLocaleDateString("en-GB", {day: "numeric", month: "short"})
 }
 
+// Names what a drain or a share selects, as in "tag canary". Returns "" for the drain of a single instance.
+export const selection_text = (o) => ["host", "tag", "region"].filter((kind) => kind in o).map((kind) => `${kind} ${o[kind]}`).join()
+
+// Appends the author, the time and the reason of a drain or a share.
+export function with_origin(text, {author, time_us, reason}) {
+  const origin = [author && `by ${author}`, time_us && time_text(time_us / 1000)].filter(Boolean).join(", ")
+  return text + (origin && ` (${origin})`) + (reason ? `: ${reason}` : "")
+}
+
+export function drain_text(drain) {
+  const scope = drain.region && !drain.service ? " for all services" : ""
+  return with_origin(`${selection_text(drain)} drained${scope}`.trim(), drain)
+}
+
+export const instance_path = (i) => fold(`${i.service}/${i.id}`)
 export const service_url = (name) => `#/${encodeURIComponent(name)}`
 export const {compare} = new Intl.Collator("en", {numeric: true})
 

@@ -1,7 +1,7 @@
 // Service detail view: instances, health check results and leases.
 
 import {deregister, drain, silence, undrain} from "./actions.js"
-import {$, compare, duration, fold, memoize, number, plural} from "./dom.js"
+import {$, compare, drain_text, duration, fold, memoize, number, plural, with_origin} from "./dom.js"
 import {alerts_of, draw as draw_page, draw_soon, health, model} from "./model.js"
 import {name_list} from "./query.js"
 import {h, render} from "./render.js"
@@ -65,6 +65,17 @@ function spillover_line({region, served, expected, answered_by: by}) {
   return h("p", {}, `Region ${region} is at ${Math.round((100 * served) / expected)} % capacity. Traffic is sent to ${names.join(", ")}.`)
 }
 
+function effect_line({region, share, tagged, others, overloaded}, tag) {
+  const text = tagged + others === 0 ? "no instance is served"
+    : `${tag} gets ${share} % on ${plural(tagged, "instance")}, and ${100 - share} % goes to ${plural(others, "other")}`
+  const warning = overloaded && ` This overloads ${overloaded === "tagged" ? tag : "the others"}.`
+  return h("p", {}, `${region ? `In ${region}` : "Now"}, ${text}.`, warning && h("b", {}, warning))
+}
+
+// A drain is listed here even if it covers no instance, because it will take those that register later.
+const steering_lines = ({share, drains}) => [...drains.map((d) => h("p", {}, drain_text(d))),
+  ...share ? [h("p", {}, with_origin(`tag ${share.tag} has a share of ${share.share} %`, share)), ...share.effects.map((e) => effect_line(e, share.tag))] : []]
+
 const weight = (i) => i.override_weight ?? i.weight ?? 1
 const priority = (i) => i.override_priority ?? i.priority ?? 0
 
@@ -83,9 +94,9 @@ function assign_shares(instances) {
 
 function share_text(i) {
   const percent = `${Number((100 * i.share).toPrecision(3))} % of traffic${i.in_region ? ` in ${i.in_region}` : ""}`
-  const exclusion = i.served || i.reason === "on_empty" ? i.reason : "not served"
-  return [`weight ${weight(i)}`, priority(i) > 0 && `priority ${priority(i)}`, "override_weight" in i && "overridden",
-          "host_drain" in i && `host drained${i.host_drain ? ` (${i.host_drain})` : ""}`,
+  // A drain takes the place of "not served", because a further line would move the rows below.
+  const exclusion = i.served || i.reason === "on_empty" ? i.reason : !i.drains && "not served"
+  return [`weight ${weight(i)}`, priority(i) > 0 && `priority ${priority(i)}`, i.by_share ? "set by the share" : "override_weight" in i && "overridden",
           i.share ? percent : exclusion, i.unresolved].filter(Boolean).join(", ")
 }
 
@@ -100,7 +111,8 @@ function row(i, service, explanation, age_ms) {
     lease(i, age_ms),
     h("span", {class: "actions"}, action_button(verb, `${verb} ${i.id}`, () => toggle(name, i.id)),
       action_button("Deregister", `Deregister ${i.id}`, () => deregister(name, i.id), Boolean(i.file))),
-    h("div", {class: "details"}, h("span", {class: "share", title: i.reason_text}, share_text(i)), h("span", {class: "source"}, i.source),
+    h("div", {class: "details"}, h("span", {class: "share", title: i.reason_text}, share_text(i)),
+      i.drains?.map((d) => h("span", {class: "drain"}, drain_text(d))), h("span", {class: "source"}, i.source),
       h("code", {class: "meta"}, meta_pairs(i).join(" "))),
     h("div", {class: "checks"}, check_lines(i, explanation)))
 }
@@ -129,6 +141,7 @@ function content(service, explained, age_ms) {
   return [h("ul", {id: "alerts", key: "alerts", "aria-label": "Active alerts"}, alerts.map(alert_row)),
     is_listed(service) && name_list(service),
     h("div", {class: "warnings"}, explained?.warnings.map((text) => h("p", {}, text))),
+    h("div", {class: "steering"}, steering_lines(service)),
     h("div", {class: "spillover"}, service.regions.map(spillover_line)),
     h("ul", {class: "instances"}, shown.map((i) => row(i, service, explanations.get(i.id), age_ms))),
     h("ul", {class: "expired"}, expired_of(explained).slice(-EXPIRED_MAX).reverse().map((i) => h("li", {}, i.text))),

@@ -34,6 +34,7 @@
  * @property {string[]} [resolved]
  * @property {{name: string, number: number}[]} ports
  * @property {Record<string, string>} region_addresses
+ * @property {{draining?: boolean}[]} [drains] `draining` marks its own; missing in the list of all instances
  */
 
 /**

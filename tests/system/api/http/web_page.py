@@ -35,6 +35,11 @@ def problems(b):
     return [re.sub(r"(at least )?\b\d+ ?m?s\b", "N", " ".join(text.split())) for text in b.texts("#problems li")]
 
 
+def without_times(texts):
+    """Returns each text as one line, with TIME for the times of day."""
+    return [re.sub(r"\d\d:\d\d:\d\d", "TIME", " ".join(text.split())) for text in texts]
+
+
 def open_changes(b):
     b.wait(lambda: b.texts("#recent summary"))
     if not b.run("return document.querySelector('#recent').open"):
