@@ -1,7 +1,7 @@
-// Hosts view: the instances of all services, grouped by address and by agent.
+// Hosts view: the instances of all services, grouped by host and by agent.
 
 import {drain_host, undrain_host} from "./actions.js"
-import {$, compare, fold, memoize, plural, service_url, time_text} from "./dom.js"
+import {$, compare, fold, instance_path, memoize, plural, service_url, time_text, with_origin} from "./dom.js"
 import {draw as draw_page, model} from "./model.js"
 import {h, render} from "./render.js"
 import {read} from "./resources.js"
@@ -39,8 +39,11 @@ function instance_links(instances, note_of = () => "") {
   return [...links, instances.length > LINKS_MAX && h("small", {}, `and ${plural(instances.length - LINKS_MAX, "more instance")}`)]
 }
 
-function host_row({key, name, instances, drained}) {
-  return h("li", {key}, h("code", {}, name), h("span", {}, drained && h("b", {}, drained), instance_links(instances)),
+function host_row({key, name, instances, drains, report}) {
+  const drained = drains?.length > 0
+  const texts = new Set(drains?.map((d) => with_origin("drained", d)))
+  return h("li", {key}, h("code", {}, name),
+    h("span", {}, report && report.name !== name && h("small", {}, report.name), [...texts].map((text) => h("b", {}, text)), instance_links(instances)),
     drained ? action_button("Undrain", `Undrain ${name}`, () => undrain_host(name)) : action_button("Drain", `Drain ${name}`, () => drain(name)))
 }
 
@@ -66,24 +69,63 @@ function listed(groups, row, noun) {
   return {rows, count: plural(groups.size, noun) + (groups.size > ROWS_MAX ? `, ${ROWS_MAX} shown` : "")}
 }
 
-const build = memoize((instances, overrides, reports, typed) => {
+const is_loopback = (address) => /^(127\.|::1$)/.test(address)
+
+// Returns the name under which an agent's host is drained. A loopback address would miss the host's other addresses.
+const host_of = (report) => (is_loopback(report.address) ? report.name : report.address)
+
+// Every host has the loopback addresses, so the server must say whose instances are meant. Returns the names to look up:
+// those of the hosts that have no other address, and in a cluster the addresses, whose instances name their node.
+const unclear_hosts = memoize((instances, reports, is_cluster) => [...new Set([
+  ...reports.filter((r) => is_loopback(r.address)).map(host_of),
+  ...instances.filter((i) => is_cluster && !i.host_address && is_loopback(i.address)).map((i) => i.address.split(",")[0])])])
+
+// Returns the host of each instance that those look-ups have placed.
+function place(reports, names, listings) {
+  const places = new Map()
+  names.forEach((name, k) => {
+    for (const i of listings[k] ?? []) {
+      const is_on_node = i.node && (i.bound || !i.client)
+      const report = is_on_node && reports.find((r) => r.client === i.node)
+      if (!is_loopback(name)) places.set(instance_path(i), name)
+      else if (is_on_node) places.set(instance_path(i), report ? host_of(report) : i.node)
+    }
+  })
+  return places
+}
+
+const build = memoize((typed, instances, overrides, reports, names, ...listings) => {
   const matches = matcher(typed)
+  const places = place(reports, names, listings)
+  const by_agent = new Map(reports.map((r) => [r.agent, host_of(r)]))
+  const by_address = new Map(reports.map((r) => [r.address, host_of(r)]))
+  const host_at = (address) => by_address.get(address) ?? address
   const hosts = new Map()
   const agents = new Map()
   for (const i of instances) {
-    const is_described = !typed || matches(fold(i.service)) || matches(description_key(i))
+    const own = agent_of(i)
+    const host = i.host_address ? by_agent.get(own?.hash) ?? host_at(i.host_address) : places.get(instance_path(i))
+    const is_described = !typed || [fold(i.service), fold(host ?? ""), description_key(i)].some(matches)
     const found = i.address.split(",").filter((a) => is_described || [a, ...i.resolved ?? []].some((text) => matches(fold(`${text} ${text}:${i.port}`))))
-    const agent = found.length > 0 && agent_of(i)
-    for (const address of found) group(hosts, fold(address), address).instances.push(i)
-    if (agent) group(agents, agent.hash, agent.name).instances.push(i)
+    if (found.length === 0) continue
+    for (const name of host ? [host] : found) group(hosts, fold(name), name).instances.push(i)
+    if (own) group(agents, own.hash, own.name).instances.push(i)
+  }
+
+  const drained = new Set()
+  function add_drain(name, drain, is_found) {
+    drained.add(fold(name))
+    if (is_found || hosts.has(fold(name))) (group(hosts, fold(name), name).drains ??= []).push(drain)
   }
   for (const report of reports) {
-    if (agents.has(report.agent) || matches(fold(`${report.name} ${report.address}`))) group(agents, report.agent, report.name).report = report
+    const is_found = matches(fold(`${report.name} ${report.address}`))
+    for (const drain of report.drains) add_drain(host_of(report), drain, is_found)
+    if (hosts.has(fold(host_of(report)))) hosts.get(fold(host_of(report))).report = report
+    if (is_found || agents.has(report.agent)) group(agents, report.agent, report.name).report = report
   }
-  for (const {host, reason} of overrides) {
-    if (host && (hosts.has(fold(host)) || matches(fold(host)))) group(hosts, fold(host), host).drained = reason ? `drained: ${reason}` : "drained"
-  }
-  return {hosts: listed(hosts, host_row, "host"), agents: listed(agents, agent_row, "agent")}
+  const reported = new Set(reports.flatMap((r) => r.drains).map((d) => d.host))
+  for (const o of overrides) if (o.host && !reported.has(o.host)) add_drain(host_at(o.host), o, matches(fold(o.host)))
+  return {hosts: listed(hosts, host_row, "host"), agents: listed(agents, agent_row, "agent"), drained}
 })
 
 export function reset() {
@@ -93,17 +135,20 @@ export function reset() {
 export function draw() {
   const is_shown = model.view === "hosts" && model.server
   const needed = is_shown ? [read("/v1/instances", {follows: "*"}), read("/v1/overrides"), read("/v1/hosts")] : []
-  const overrides = needed[1]
-  const missing = needed.find((r) => !r.data)
-  const {hosts, agents} = is_shown && !missing ? build(...needed.map((r) => r.data), $("find-host").value.trim()) : {}
+  const [instances, overrides, reports] = needed.map((r) => r.data)
+  const names = instances && reports ? unclear_hosts(instances, reports, model.server.nodes.length > 0) : []
+  const listings = names.map((name) => read(`/v1/host-instances/${encodeURIComponent(name)}`, {follows: "*"}))
+  const missing = needed.find((r) => !r.data) ?? listings.find((r) => !r.data && !r.error)
+  const {hosts, agents, drained} = is_shown && !missing
+    ? build($("find-host").value.trim(), instances, overrides, reports, names, ...listings.map((r) => r.data)) : {}
   render($("host-count"), hosts?.count, missing && absence("the hosts", "/v1/hosts", missing.error))
   render($("host-list"), hosts?.rows)
   render($("agent-count"), agents?.count)
   render($("agent-list"), agents?.rows)
   $("agents").hidden = !agents?.rows.length
 
-  const is_drained = own_drain && overrides?.data?.some(({host}) => host && fold(host) === fold(own_drain.host))
-  if (!is_drained && overrides?.requested_at > own_drain?.at) own_drain = null
+  const is_drained = own_drain && drained?.has(fold(own_drain.host))
+  if (!is_drained && needed.every((r) => r.requested_at > own_drain?.at)) own_drain = null
   render($("host-notice"), is_drained && `${own_drain.host} is drained. Cached responses expire by ${time_text(own_drain.safe_at)}.`)
 }
 

@@ -17,7 +17,8 @@ from fake_engine import FakeEngine
 from http_client import http_request
 from source_tree import source_path
 from waiting import TIMEOUT_S, sometimes, stays
-from web_page import MARKS, TOKENS, answer, changes, open_changes, press, problems, register_checked, rows, states
+from web_page import (MARKS, TOKENS, answer, changes, open_changes, press, problems, register_checked, rows, states,
+                      without_times)
 
 pytestmark = MARKS
 
@@ -113,7 +114,7 @@ def test_down_services_are_not_called_degraded(page):
     page.call("REPORT", "web", "c", "WARNING")
     b.wait(lambda: b.texts(".counts") == ["0 of 1 served, 1 critical", "down", "2 of 3 served, 1 warning, 1 draining"])
     assert b.texts("#overview h2") == ["2 services down, 1 service degraded"]
-    for line in page.cli("ls").stdout.splitlines()[1:]:
+    for line in page.cli("ls").stdout.split("\n\n")[0].splitlines()[1:]:
         name, _, _, issues = line.split(maxsplit=3)
         assert any(row.split()[1] == name and issues in row for row in problems(b))
     b.click("#overview [href='#/mail']")
@@ -125,7 +126,9 @@ def test_overview_shows_each_troubled_service_once_by_severity(page):
     for service in ("ads", "auth", "fraud"):
         register_checked(page, service, "PASSING", "PASSING")
     page.call("DRAIN", "ads", "ads-1")
-    b.wait(lambda: problems(b) == ["planned ads 1 of 2 served, 1 draining ads-1 is excluded, draining for N"])
+    planned = ("planned ads 1 of 2 served, 1 draining ads-1 is excluded, draining for N: "
+               "the instance ads-1 of ads is drained (by anonymous, N ago)")
+    b.wait(lambda: problems(b) == [planned])
     assert b.texts("#overview h2") == ["All services are healthy"] and b.run("return document.title") == "rollcall"
 
     page.call("SILENCE", "blog", "1h")
@@ -142,7 +145,7 @@ def test_overview_shows_each_troubled_service_once_by_severity(page):
         "warning redis 1 of 1 served, 1 warning redis-1 is served, warning for N: ttl 1h: <warning>",
         "warning blog 1 of 2 served, 1 critical (alerts silenced) blog-2 is excluded, critical for N: ttl 1h: "
         "<critical>",
-        "planned ads 1 of 2 served, 1 draining ads-1 is excluded, draining for N"])
+        planned])
     assert b.texts("#overview h2") == ["1 service down, 4 services degraded"]
     assert [line for line in b.texts("main")[0].splitlines() if "shop" in line and "shop-1 is" not in line] == \
         ["shop 0 of 2 served, 2 critical"]
@@ -427,7 +430,8 @@ def test_service_shows_its_shares_metadata_silences_and_changes(page):
     b.wait(lambda: len(b.texts("#silences li")) == 2)
     b.open(f"http://{page.http}/#/web")
     b.wait(lambda: b.texts(".share") == ["weight 99, 99 % of traffic", "weight 1, 1 % of traffic",
-                                         "weight 1, priority 1, standby", "weight 1, not served"])
+                                         "weight 1, priority 1, standby", "weight 1"])
+    assert without_times(b.texts("[data-id=d] .drain")) == ["drained (by anonymous, TIME)"]
     assert "rack=r1" in b.texts(".meta") and "<i>shop</i>" in b.texts(".source")
     assert [text.split(": ")[1] for text in b.texts("#silences span")] == ["<upgrade>"]
     b.wait(lambda: b.texts("#changes a") == ["web"] * 5)
@@ -470,7 +474,8 @@ def test_search_and_hosts(page):
     b.click("[href='#hosts']")
     b.wait(lambda: b.texts("#host-list li") == ["10.0.0.10\ndb (starting)\nweb\nDrain", "fd00::9\nportless\nDrain"])
     page.cli("drain", "--host", "10.0.0.9", "--force", "--reason", "new disk")
-    b.wait(lambda: b.texts("#host-list li")[0] == "10.0.0.9\ndrained: new disk\nUndrain")
+    b.wait(lambda: without_times(b.texts("#host-list li"))[0] ==
+           "10.0.0.9 drained (by anonymous, TIME): new disk Undrain")
 
 
 def test_cluster_state(cluster, chromium):
@@ -664,7 +669,8 @@ def test_operator_drains_a_host(guarded):
     assert b.run("return sessionStorage.token") == "reader-secret" and guarded.call("OVERRIDE") == []
     drain()
     answer(b, "Token", token="operator-secret")
-    b.wait(lambda: b.texts("#host-list li") == ["10.0.0.5\ndrained: disk & fan\nweb (maintenance)\nUndrain"])
+    b.wait(lambda: without_times(b.texts("#host-list li")) ==
+           ["10.0.0.5 drained (by operators, TIME): disk & fan web (maintenance) Undrain"])
     b.wait(lambda: "".join(b.texts("#host-notice")).startswith("10.0.0.5 is drained."))
     assert guarded.query(guarded.name("web"), "A").answer == []
     press(b, "Undrain 10.0.0.5")

@@ -15,7 +15,8 @@ from http_target import HttpTarget
 from listing import listed
 from ports import free_port
 from waiting import sometimes, stays, wait_until
-from web_page import MARKS, TOKENS, answer, changes, press, problems, register_checked, rows, show, states
+from web_page import (MARKS, TOKENS, answer, changes, press, problems, register_checked, rows, show, states,
+                      without_times)
 
 pytestmark = MARKS
 
@@ -284,9 +285,11 @@ def test_hosts_follow_another_operator_and_a_real_agent(server, b, start_agent, 
         agent = start_agent(s, "--address", "127.0.0.1")
         show(b, s, "#hosts")
         b.wait(lambda: b.texts("#host-list a") == ["web"] and "web.json" in str(b.texts("#agent-list a")))
-        press(b, "Drain 127.0.0.1")
-        answer(b, "Drain 127.0.0.1?", reason="fan")
-        b.wait(lambda: "127.0.0.1 is drained" in b.texts("#hosts")[0] and "drained: fan" in b.texts("#hosts")[0])
+        name, = b.texts("#agent-list code")
+        press(b, f"Drain {name}")
+        answer(b, f"Drain {name}?", reason="fan")
+        b.wait(lambda: f"{name} is drained" in b.texts("#hosts")[0] and
+               without_times(b.texts("#host-list b")) == ["drained (by anonymous, TIME): fan"])
         s.cli("drain", "--host", "127.0.0.1", "--off")
         b.wait(lambda: "drained" not in b.texts("#hosts")[0] and b.texts("#host-list a") == ["web"])
         (tmp_path / "services.d/web.json").unlink()
