@@ -96,7 +96,7 @@ struct host_search {
     const struct render_context *context;
     struct override_host wanted;
     bool is_by_name;
-    struct host_keys candidates; /* those of HOST_TO_RELEASE */
+    struct host_keys candidates; /* every key that may stand for the host, with its address first */
     struct found_host *out;
 };
 
@@ -210,8 +210,18 @@ static void choose_keys_to_drain(struct host_search *s)
         if (is_shared_keeper(s, s->candidates.items[k]) && selects_more(s->context, address, &out->keys))
             snprintf(out->obstacle, sizeof(out->obstacle),
                      "another host also connects as %.64s, so the node %.32s would keep serving the instances at other "
-                     "addresses; drain them by their IDs",
+                     "addresses; drain them by their IDs, and add --force",
                      s->candidates.items[k], outdated);
+}
+
+/* A shared TOKEN@HOST would bring in the other host's instances, so it counts only if its drain has to end. */
+static void choose_keys_to_release(struct host_search *s)
+{
+    for (size_t k = 0; k < s->candidates.n; k++) {
+        const char *key = s->candidates.items[k];
+        if (k == 0 || !is_shared_keeper(s, key) || registry_host_drain(s->context->registry, key) != NULL)
+            host_keys_add(&s->out->keys, key);
+    }
 }
 
 int host_keys_find(const struct render_context *context, const char *text, enum host_purpose purpose,
@@ -235,7 +245,7 @@ int host_keys_find(const struct render_context *context, const char *text, enum 
     out->is_known |= is_in_use(context, s.wanted.text);
 
     if (purpose == HOST_TO_RELEASE)
-        out->keys = s.candidates;
+        choose_keys_to_release(&s);
     else
         choose_keys_to_drain(&s);
     return 0;

@@ -2,6 +2,7 @@
 
 import json
 import re
+import signal
 
 import pytest
 import redis
@@ -311,8 +312,8 @@ def two_addresses(start_network, server, start_agent, tmp_path):
     s = server(registry=f"{SERVER}:7400", options={"registry.insecure": "yes"})
     with WebSite(network, [s], start_agent, tmp_path) as site:
         for name, address in ("app1", A), ("app2", B):
-            site.agent(address, {"name": "web"}, {"name": "db", "address": BRIDGED, "id": name},
-                       through=hosts.named(name))
+            site.agents[address] = site.agent(address, {"name": "web"}, {"name": "db", "address": BRIDGED, "id": name},
+                                              through=hosts.named(name))
         wait_until(lambda: len(s.call("HOSTS")) == len(listed(s, "db")) == len(listed(s, "web")) == 2)
         yield s, site
 
@@ -332,6 +333,15 @@ def test_a_name_and_its_agents_address_mean_the_same(two_addresses, made):
         assert [host["name"] for host in json.loads(s.cli("hosts", "--json").stdout) if host["drains"]] == ["app1"]
         s.cli("drain", "--host", ended, "--off")
         assert drained_hosts(s) == in_maintenance(s) == []
+
+
+def test_a_host_that_has_drained_itself_and_stopped_is_released_by_its_name(two_addresses):
+    s, site = two_addresses
+    site.drain(A)
+    site.agents[A].stop(signal.SIGINT)
+    wait_until(lambda: len(listed(s, "web")) == 1)
+    s.cli("drain", "--host", "app1", "--off")
+    assert drained_hosts(s) == []
 
 
 def test_a_hosts_drain_covers_what_its_agent_registers_later(two_addresses):

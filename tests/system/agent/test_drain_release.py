@@ -265,6 +265,13 @@ def test_a_name_never_drains_another_host_behind_nat(start_network, server, star
         s.cli(*as_app, "drain", "--host", "app1")
         assert served_to(network[2], s, "web") == [B]
 
+        [other] = (i["id"] for i in json.loads(s.cli(*as_app, "ls", "web", "--json").stdout) if i["address"] == B)
+        s.cli(*as_app, "drain", "web", other)
+        for _ in range(2):
+            assert other not in s.cli(*as_app, "drain", "--host", "app1", "--off").stderr
+        s.cli(*as_app, "drain", "web", other, "--off")
+        s.cli(*as_app, "drain", "--host", "app1")
+
         [keeper] = {i["keeper"] for i in json.loads(s.cli(*as_app, "ls", "web", "--json").stdout) if i["address"] == A}
         s.cli(*as_app, "drain", "--host", keeper)  # as 3.0.0 did
         s.cli(*as_app, "drain", "--host", "app1", "--off")

@@ -70,6 +70,8 @@ def assert_has_everything(s, samples):
         instance.pop("node", None)  # Only a cluster has it.
     assert new["services"] == old["services"]
     assert new["settings"] == old["settings"]
+    for override in new["overrides"]:  # Old backups lack these. A store has the author, and a restore adds both.
+        override.pop("author", None), override.pop("time_us", None)
     for part in ("overrides", "tokens"):
         entries = [entry for entry in new[part] if entry.get("name") != "first"]  # test_backup adds that token.
         assert sorted(entries, key=json.dumps) == sorted(old[part], key=json.dumps)

@@ -12,10 +12,19 @@
 #include "model/registry/index.h"
 #include "model/registry/write/commit.h"
 
-static bool repeats(const struct override *o, const struct override *old)
+/* Scripts repeat drains, which must not make an old one look new, or put another name to an operator's reason. */
+static void keep_origin(struct override *o, const struct override *old)
 {
-    bool has_same_share = o->share == old->share && strcmp(o->group, old->group) == 0;
-    return has_same_share && strcmp(o->token, old->token) == 0 && strcmp(o->reason, old->reason) == 0;
+    bool is_same_setting = o->share == old->share && strcmp(o->group, old->group) == 0;
+    bool is_same_author = strcmp(o->token, old->token) == 0;
+    bool keeps_reason = !o->has_reason && old->has_reason && (is_same_setting || is_same_author);
+    if (keeps_reason) {
+        o->has_reason = true;
+        strcpy(o->reason, old->reason);
+        strcpy(o->token, old->token);
+    }
+    if (is_same_setting && strcmp(o->token, old->token) == 0 && strcmp(o->reason, old->reason) == 0)
+        o->time_s = old->time_s;
 }
 
 /* Returns the setting to store: the requested override, with the current weight, priority and reason where it has none.
@@ -38,12 +47,7 @@ static struct registry_setting *merge(const struct registry_setting *requested, 
     if (old->machine == 0) /* It may be an operator's drain, which no new machine must end. */
         o.machine = 0;
     o.services = old->services; /* A repeated drain takes nothing out. */
-    if (!o.has_reason && strcmp(o.group, old->group) == 0) {
-        o.has_reason = old->has_reason;
-        strcpy(o.reason, old->reason);
-    }
-    if (repeats(&o, old)) /* Scripts repeat drains, which must not make an old one look new. */
-        o.time_s = old->time_s;
+    keep_origin(&o, old);
 
     struct override_encoding buffers;
     struct registry_setting merged = override_encode(&o, &buffers);

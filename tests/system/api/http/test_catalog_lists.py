@@ -31,7 +31,7 @@ def assert_parts_agree(s):
     instances = read(s, "instances", ROOT)[1]
     for host in ADDRESSES:
         assert [(i["service"], i["id"]) for i in read(s, f"host-instances/{host}", ROOT)[1]] == \
-            [(i["service"], i["id"]) for i in instances if i["address"] == host]
+            [(i["service"], i["id"]) for i in instances if host in (i["address"], i.get("host_address"))]
 
 
 @pytest.mark.parametrize("seed", range(3))

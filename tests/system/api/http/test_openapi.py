@@ -76,7 +76,7 @@ def test_attributes_are_described(api):
 def test_rare_members_are_described(api):
     """Some members appear only in states that the requests below do not reach, so this reads the sources."""
     patterns = ("api/render/*.c", "api/http/native/*.c", "api/http/consul/*.c", "api/explain/*.c",
-                "nameserver/querylog/*.c", "control/alerts/alert_json.c", "model/registry/override/format.c")
+                "nameserver/querylog/*.c", "control/alerts/alert_json.c", "model/registry/override/show.c")
     text = "".join(pathlib.Path(path).read_text() for p in patterns for path in glob.glob(source_path("src", p)))
     written = set(re.findall(r'\b(?:writer|json)_(?:text|number|u?int|bool|null|open\w*)\(&?[\w>-]+, "([a-zA-Z]\w*)"',
                              text))
@@ -117,6 +117,11 @@ def override_and_drain(api):
     api.call("PUT /v1/instances/{web}/{a}?drain=yes")
     api.call("PUT /v1/instances/{web}/{unknown}?drain=yes", status=404)
     api.call("PUT /v1/hosts/{10.0.0.1}?drain=yes&reason=repair")
+    api.call("PUT /v1/tags/{web}/{blue}?drain=yes&reason=bad&force=yes")
+    api.call("PUT /v1/tags/{db}/{canary}?share=10")
+    api.call("PUT /v1/regions/{eu}?drain=yes&service=web")
+    for target in "tags/{web}/{unknown}", "regions/{unknown}":
+        api.call(f"PUT /v1/{target}?drain=yes", status=404)
     for method in ("PUT", "GET"):
         api.call(f"{method} /v1/agent/service/maintenance/{{a}}?enable=true")
         api.call(f"{method} /v1/agent/service/maintenance/{{unknown}}?enable=true", status=404)
@@ -138,7 +143,7 @@ def read_everything(api):
             "/v1/host-instances/{10.0.0.1}", "/v1/history?service=web&count=50", "/v1/explain/{web}", "/v1/server",
             "/v1/query?name=web.service.local&type=SRV", "/v1/prometheus?portless", "/v1/instances",
             "/v1/prometheus/{web}?port=stats&tag=blue", "/metrics", "/healthz", "/readyz", "/", "/page/{main.js}",
-            "/page/{style.css}", "/page/{icon.svg}", "/v1/openapi.json"):
+            "/page/{style.css}", "/page/{icon.svg}", "/v1/openapi.json", "/v1/tags/{web}/{blue}", "/v1/regions/{eu}"):
         assert api.call(f"GET {target}"), target
     endpoints = api.call("POST /v3/discovery:endpoints", {"resource_names": ["web"]})
     assert endpoints["resources"][0]["endpoints"]
@@ -213,7 +218,7 @@ def test_every_operation(server, tmp_path):
     read_query_log(api)
     override_and_drain(api)
     read_everything(api)
-    assert len(api.call("GET /v1/overrides")) == 3
+    assert len(api.call("GET /v1/overrides")) == 7
     s.redis(password=ADMIN).execute_command("HOSTINFO", "h1", "app1", "10.0.0.1", "2.1.0", "failing")
     assert api.call("GET /v1/hosts")
     check_events(api, stream)

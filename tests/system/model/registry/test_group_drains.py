@@ -275,6 +275,22 @@ def test_a_whole_region_needs_the_right_to_all_services(server, tmp_path):
     assert [o["author"] for o in ls(s, *app, "--overrides") if "share" in o] == ["app"]
 
 
+def test_a_reason_stays_with_its_author(server, tmp_path):
+    s = server(options={"access.tokens": write_secret(tmp_path / "tokens", TOKENS)})
+    ops, app = (("--token-file", write_secret(tmp_path / name, f"{name}-secret-1")) for name in ("ops", "app"))
+    s.cli(*ops, "register", "web", "10.0.0.1", 0, "--tag", "canary")
+
+    def origin_after(*words):
+        s.cli(*words, "web", "--tag", "canary")
+        [changed] = (o for o in ls(s, *ops, "--overrides") if ("share" in o) == ("set" in words))
+        return changed["author"], changed.get("reason")
+
+    assert origin_after(*ops, "drain", "--reason", "bad") == origin_after(*app, "drain") == ("ops", "bad")
+    assert origin_after(*app, "drain", "--reason", "worse") == ("app", "worse")
+    assert origin_after(*ops, "set", "--share", 5, "--reason", "v2") == origin_after(*ops, "set", "--share", 9)
+    assert origin_after(*app, "set", "--share", 50) == ("app", None)
+
+
 def test_http(regional):
     s = regional
     add_versions(s, 0, 1)
