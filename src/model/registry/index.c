@@ -192,19 +192,27 @@ static struct instance *next_in_service(const struct service *s, const struct in
     return next != &s->ordered ? CONTAINER_OF(next, struct instance, link) : NULL;
 }
 
+static struct instance *next_member(const struct override *group, const struct service *s, const struct instance *after)
+{
+    struct instance *i = next_in_service(s, after);
+    while (i != NULL && !override_group_has(group, i))
+        i = next_in_service(s, i);
+    return i;
+}
+
 struct instance *index_next_in_group(const struct registry *r, const struct override *group,
                                      const struct instance *after)
 {
+    if (group->service[0] != '\0') {
+        const struct service *s = after != NULL ? after->service : registry_service(r, group->service);
+        return s != NULL ? next_member(group, s, after) : NULL;
+    }
+
     const struct list *at = after != NULL ? &const_service_entry_of(after->service)->link : r->order.next;
-    for (; at != &r->order; at = at->next) {
-        const struct service *s = &CONTAINER_OF((uintptr_t)at, struct service_entry, link)->pub;
-        bool is_selected = group->service[0] == '\0' || strcmp(group->service, s->folded) == 0;
-        if (!is_selected)
-            continue;
-        for (struct instance *i = next_in_service(s, after); i != NULL; i = next_in_service(s, i))
-            if (override_group_has(group, i))
-                return i;
-        after = NULL;
+    for (; at != &r->order; at = at->next, after = NULL) {
+        struct instance *i = next_member(group, &CONTAINER_OF((uintptr_t)at, struct service_entry, link)->pub, after);
+        if (i != NULL)
+            return i;
     }
     return NULL;
 }

@@ -207,8 +207,9 @@ def test_subscribers_hear_of_a_share(server):
     with s.redis().pubsub() as channel:
         channel.subscribe("web")
         assert channel.get_message(timeout=TIMEOUT_S)["type"] == "subscribe"
-        share(s, 0)
-        assert json.loads(channel.get_message(timeout=TIMEOUT_S)["data"])["kind"] == "overridden"
+        for words in ("--share", 0), ("--reset",):
+            s.cli("set", "web", "--tag", "canary", *words)
+            assert json.loads(channel.get_message(timeout=TIMEOUT_S)["data"])["kind"] == "overridden"
 
 
 def test_http(server):
