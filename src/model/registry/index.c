@@ -204,8 +204,9 @@ struct instance *index_next_in_group(const struct registry *r, const struct over
                                      const struct instance *after)
 {
     if (group->service[0] != '\0') {
-        const struct service *s = after != NULL ? after->service : registry_service(r, group->service);
-        return s != NULL ? next_member(group, s, after) : NULL;
+        const struct service_entry *s =
+            after != NULL ? const_service_entry_of(after->service) : service_find(r, group->service);
+        return s != NULL ? next_member(group, &s->pub, after) : NULL;
     }
 
     const struct list *at = after != NULL ? &const_service_entry_of(after->service)->link : r->order.next;

@@ -1,5 +1,5 @@
-/* Rejects registrations whose names are reserved by zone file records, or whose service name ends in a served
- * domain. */
+/* Finds a service by its name. Rejects registrations whose names are reserved by zone file records, or whose service
+ * name ends in a served domain. */
 #include "model/registry/names.h"
 
 #include <string.h>
@@ -12,6 +12,19 @@ struct reserved_name {
     struct map_node node;
     char folded[];
 };
+
+struct service_entry *service_find(const struct registry *r, const char *name)
+{
+    char folded[FOLDED_MAX];
+    size_t len = fold_name(name, folded);
+    if (len == 0)
+        return NULL;
+    uint64_t hash = name_hash(r, folded, len);
+    MAP_FOR_EACH_HASH (struct service, s, &r->services, node, hash)
+        if (strcmp(s->folded, folded) == 0)
+            return CONTAINER_OF(s, struct service_entry, pub);
+    return NULL;
+}
 
 bool is_reserved(const struct registry *r, const char *service, const char *id)
 {

@@ -1,4 +1,5 @@
-/* Normalizes and hashes service names and instance IDs, and rejects the names that a registration may not use. */
+/* Normalizes and hashes service names and instance IDs, finds services by them, and rejects the names that a
+ * registration may not use. */
 #ifndef MODEL_REGISTRY_NAMES_H
 #define MODEL_REGISTRY_NAMES_H
 
@@ -25,6 +26,9 @@ static inline uint64_t name_hash(const struct registry *r, const char *folded, s
 {
     return hash_bytes(folded, len, r->key);
 }
+
+/* Finds a service, even one that clients cannot see because it has no registered instances. Returns NULL if absent. */
+struct service_entry *service_find(const struct registry *r, const char *name);
 
 /* Returns whether registry_reserve reserved the name "id.service", or "service" if `id` is NULL. Ignores case. */
 bool is_reserved(const struct registry *r, const char *service, const char *id);
