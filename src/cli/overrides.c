@@ -106,6 +106,8 @@ int overrides_fetch_drains(struct client *c, struct override_list *out, struct e
         out->items = array_reserve(out->items, sizeof(*out->items), out->n, &cap, 4);
         rc = override_from_reply(item, &out->items[out->n++], e);
     }
+    if (rc == 0 && out->n > 0) /* Each node lists them in its own order. */
+        qsort(out->items, out->n, sizeof(*out->items), override_compare);
 
     if (pager_fini(&list) != 0)
         rc = err_set(e, list.error.code, "%s", list.error.text);
