@@ -89,7 +89,8 @@ class PortSite(AgentSite):
                          f"{sender} tcp dport {port} tcp flags syn counter; }}; }}")
 
         def count():
-            listing = self.network[number].run(Tool("nft").program, "list", "table", "inet", table)
+            with self.network[number]:
+                listing = Tool("nft").accepts("list", "table", "inet", table)
             return int(re.search(r"packets (\d+)", listing)[1])
         return count
 

@@ -355,15 +355,18 @@ def test_scope_of_ids(fleet):
     assert nodes_of(fleet[0]) == []
 
 
-def test_a_nodes_name_is_not_safe_to_stop_while_another_node_has_an_instance_at_its_address(fleet):
+def test_a_nodes_name_covers_what_another_node_has_registered_at_its_address(fleet):
     fleet.start_nodes()
     fleet.register_web()
     fleet.local_cli(0, "register", "db", ADDRESSES[1], 0, "--id=far", "--ttl=0")
     fleet.wait_answer("db", ADDRESSES[1:2])
-    done = fleet.local_cli(0, "drain", "--host", "host1", "--wait", check=False)
-    assert done.returncode == 1 and f"db far; use --host {ADDRESSES[1]}" in done.stderr
+    done = fleet.local_cli(0, "drain", "--host", "host1", "--wait", "--max-wait", 0, check=False)
+    assert done.returncode == 1 and "another working instance of db" in done.stderr
     fleet.wait_answer("web", ADDRESSES)
-    assert "safe to stop" in fleet.local_cli(0, "drain", "--host", "host2").stdout
+
+    assert "safe to stop" in fleet.local_cli(0, "drain", "--host", "host1").stdout
+    fleet.wait_answer("db", [])
+    fleet.wait_answer("web", [ADDRESSES[0], ADDRESSES[2]])
 
 
 def test_a_node_cannot_take_the_native_id_of_another_nodes_instance(fleet):

@@ -59,6 +59,8 @@ def test_every_kind_of_record_survives(servers, tmp_path):
             return s.cli("--token-file", tmp_path / "admin.token", *words).stdout
 
         backup = json.loads(read("backup", "-"))
+        for override in backup["overrides"]:  # The old release stores the author of a drain, but does not show it.
+            override.pop("author", None)
         states = {service: {row["id"]: row["state"] for row in json.loads(read("ls", service, "--json"))}
                   for service in ("web", "shop", "mail", "idle")}
         records = [sorted(map(json.dumps, backup[part])) for part in ("services", "overrides", "tokens")]

@@ -150,7 +150,7 @@ def test_a_typo_on_every_node_is_one_message(cluster):
         reload(node, "reload_failed")
     events = [f"degraded /configuration of node {name}" for name in "abc"]
     wait_until(lambda: sorted(sent(nodes[0], "ops")) == events)
-    assert nodes[0].log().count("event=notified") == 1
+    assert len(nodes[0].wait_log("event=notified")) == 1  # The server logs that after the receiver has finished.
 
     for node, text in zip(nodes, valid):
         node.write("rollcalld.conf", text)
