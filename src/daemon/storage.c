@@ -160,11 +160,15 @@ static void push_saved_health(struct server *s, const struct store_record *rec)
     size_t service_size = strlen(rec->service) + 1;
     size_t id_size = strlen(rec->id) + 1;
     size_t tags_size = strlen(rec->check_tags) + 1;
-    struct saved_health_entry *entry = xmalloc(sizeof(*entry) + service_size + id_size + tags_size);
+    size_t note_size = rec->drain_note != NULL ? strlen(rec->drain_note) + 1 : 0;
+    struct saved_health_entry *entry = xmalloc(sizeof(*entry) + service_size + id_size + tags_size + note_size);
     entry->record = *rec;
     entry->record.service = memcpy(entry->names, rec->service, service_size);
     entry->record.id = memcpy(entry->names + service_size, rec->id, id_size);
     entry->record.check_tags = memcpy(entry->names + service_size + id_size, rec->check_tags, tags_size);
+    if (rec->drain_note != NULL)
+        entry->record.drain_note =
+            memcpy(entry->names + service_size + id_size + tags_size, rec->drain_note, note_size);
     list_push(&s->saved_health, &entry->link);
 }
 

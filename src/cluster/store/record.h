@@ -35,7 +35,7 @@ struct record {
     struct instance_spec *spec; /* The caller owns this reference. NULL for a re-registration block. */
     uint8_t state, finding;     /* See verdict_of. */
     struct stored_evidence evidence;
-    const char *drain_note;    /* See struct instance. Untrusted. */
+    const char *drain_note;    /* See instance_drain_note. Untrusted. */
     const char *health_reason; /* Untrusted message of the failing health check, or NULL if unknown. */
     uint32_t drains;           /* enum drain */
     bool has_passed;

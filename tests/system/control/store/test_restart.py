@@ -235,7 +235,7 @@ def static_instances(tmp_path):
             {"id": id, "address": f"10.0.0.{n}", "port": 80, "check": spec} for n, id in enumerate("abc", 1)]}}))
         s.start()
         wait_until(lambda: [state(s, "web", id) for id in "abc"] == ["passing"] * 3)
-        s.call("DRAIN", "web", "b")
+        s.call("DRAIN", "web", "b", "REASON", "new disk")
         target.delay_s = 60
         yield s, directory / "web.json"
         target.delay.set()
@@ -250,6 +250,7 @@ def test_static_instances_are_served_immediately(static_instances, downtime_s, k
     restart(s, downtime_s, kill)
     assert sorted(s.query_records(NAME, "A")) == ["10.0.0.1", "10.0.0.3"]
     assert [r["state"] for r in rows(s)] == ["passing", "draining", "passing"]
+    assert [drain["reason"] for drain in json.loads(s.cli("ls", "--overrides", "--json").stdout)] == ["new disk"]
 
 
 def test_state_of_removed_static_instances_is_deleted(static_instances):
