@@ -567,7 +567,7 @@ static void describe_name(struct explanation *x)
         add_sentence(x, "The zone file also has records at this name, which replace only their own types.");
 }
 
-/* Adds sentences that say why responses omit addresses, and that all.NAME has them all. */
+/* Adds sentences that say why responses omit addresses, and where to find them all. */
 static void describe_balancing(struct explanation *x, const char *name)
 {
     enum answer_mode mode = service_answer_mode(x->service);
@@ -578,7 +578,11 @@ static void describe_balancing(struct explanation *x, const char *name)
     else
         add_sentence(x, "With answer = %s, A and AAAA responses omit addresses to keep the shares.",
                      answer_mode_names[mode]);
-    add_sentence(x, "Proxies, gRPC and other clients that need every address must use all.%.255s", name);
+    if (x->service->share != NULL) /* all.NAME has no weights, so it would give the canary a full part. */
+        add_sentence(x, "Proxies, gRPC and other clients that need every address must use SRV records or "
+                        "`rollcall export`, which keep the share.");
+    else
+        add_sentence(x, "Proxies, gRPC and other clients that need every address must use all.%.255s", name);
 }
 
 /* Returns true if the full name is that of the virtual address. */
@@ -844,6 +848,7 @@ int explain_name(const struct render_context *context, const char *text, const c
     char full_name[DNS_NAME_TEXT_MAX];
     writer_text(w, "name", dns_name_text(name.wire, full_name));
     writer_bool(w, "balanced", x.match.is_balanced);
+    writer_bool(w, "has_share", x.service != NULL && x.service->share != NULL);
     write_instances(&x);
     write_sentences(&x, full_name, notes);
     write_warnings(&x, &name);

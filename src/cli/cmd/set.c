@@ -38,11 +38,15 @@ static void print_result(const struct cli *cli, const char *service, const char 
     struct reply explanation;
     cli_fetch_optional(cli, "EXPLAIN", service, &explanation);
     bool is_balanced = reply_field_is_true(&explanation, "balanced");
+    bool has_share = reply_field_is_true(&explanation, "has_share");
     if (cli->is_json) {
         print_json(result, is_balanced);
     } else {
         puts(outcome);
-        if (is_balanced)
+        if (is_balanced && has_share)
+            puts("Balanced responses omit addresses. Proxies, gRPC and other clients that need them all must use SRV "
+                 "records or `rollcall export`, which keep the share.");
+        else if (is_balanced)
             printf("Balanced responses omit addresses. Proxies, gRPC and other clients that need them all must use "
                    "all.%s\n",
                    reply_field_text(&explanation, "name", service));

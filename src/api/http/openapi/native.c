@@ -104,6 +104,7 @@ static const struct api_member change[] = {
 static const struct api_member explanation[] = {
     {"name", "string", "The absolute DNS name."},
     {"balanced", "boolean", "Whether the responses are balanced by weight."},
+    {"has_share", "boolean", "Whether a tag of the service has a share, which all.NAME does not keep."},
     {"instances", "array of ExplainedInstance", NULL},
     {"explanation warnings", "array of string", NULL},
     {0},

@@ -193,6 +193,9 @@ def test_listings_show_what_each_side_gets(server):
         assert re.search(r"10%.*anonymous.*release 7", s.cli(*words).stdout), words
     assert "gets 10% on 4 instances, and 90% goes to 4 others" in s.cli("ls", "web").stdout
     assert "the share of web" not in s.doctor("web")
+    for words in ("explain", "web"), ("set", "web", "--tag", "canary", "--share", "10%"):
+        advice = s.cli(*words).stdout
+        assert "must use SRV records or `rollcall export`" in advice and "all.web" not in advice
 
     for n in 2, 3, 4:
         s.call("DEREGISTER", "web", f"old{n}")
