@@ -19,7 +19,7 @@
  *   registry applies and resubmits them. If the first write succeeded after all, the duplicate is harmless.
  *
  * Key-value state is committed with the next group, or on its own, and no client waits for it. After a failure it is
- * retried with the next transaction, or after a second. */
+ * retried with the next transaction, or after a second. The history waits while the disk is nearly full. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "control/store/io/sqlite.h"
@@ -187,6 +187,28 @@ static void finish_group(struct sqlite_store *s, struct queue *group, bool is_co
     s->wake(s->wake_arg);
 }
 
+/* Moves the history from s->kv_in_flight back to the pending changes if the disk is short of space. Otherwise it could
+ * take the registrations' last pages, or fail together with them. Returns true if it has moved any. The caller holds
+ * s->file_lock. */
+static bool hold_back_history(struct sqlite_store *s)
+{
+    struct kv held;
+    kv_init(&held);
+    LIST_FOR_EACH_SAFE (struct kv_entry, entry, &s->kv_in_flight.values, link)
+        if (kv_is_history(entry->key))
+            kv_move(&held, &s->kv_in_flight, entry);
+    if (held.by_key.len == 0)
+        return false;
+
+    bool is_short = !sqlite_file_reserve(s->file);
+    pthread_mutex_lock(&s->lock);
+    s->status.is_short = is_short;
+    kv_merge_older(is_short ? &s->kv_pending : &s->kv_in_flight, &held);
+    pthread_mutex_unlock(&s->lock);
+    kv_fini(&held);
+    return is_short;
+}
+
 /* Writes the group and s->kv_in_flight in one transaction, and empties both. Records the outcome in the status, and
  * hands the writes with their result to the control thread. */
 static void commit_group(struct sqlite_store *s, struct queue *group)
@@ -194,6 +216,9 @@ static void commit_group(struct sqlite_store *s, struct queue *group)
     struct err e;
     pthread_mutex_lock(&s->file_lock);
     int rc = sqlite_file_commit(s->file, group->first, &s->kv_in_flight, &e);
+    bool may_try_again = rc != 0 && group->n > 0 && !sqlite_file_is_in_doubt(s->file);
+    if (may_try_again && hold_back_history(s)) /* The disk has filled up just now, or a quota is exhausted. */
+        rc = sqlite_file_commit(s->file, group->first, &s->kv_in_flight, &e);
     enum store_update_kind failure = sqlite_file_is_in_doubt(s->file) ? UPDATE_OUTCOME_UNKNOWN : UPDATE_FAILED;
     for (struct sqlite_write *w = group->first; w != NULL; w = w->next) {
         w->outcome = rc == 0 ? UPDATE_DONE : failure;
@@ -297,6 +322,9 @@ static void *thread_main(void *arg)
     struct timespec next = next_upkeep();
     pthread_setname_np(pthread_self(), "store");
     while (wait_for_work(s, &next, &group)) {
+        pthread_mutex_lock(&s->file_lock);
+        hold_back_history(s);
+        pthread_mutex_unlock(&s->file_lock);
         if (group.n > 0 || s->kv_in_flight.by_key.len > 0)
             commit_group(s, &group);
         if (is_past(&next)) {

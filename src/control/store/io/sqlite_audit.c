@@ -18,6 +18,7 @@
 #include "base/array.h"
 #include "base/minmax.h"
 #include "control/store/io/sqlite_schema.h"
+#include "model/registry/store.h"
 
 struct auditor {
     sqlite3 *db;
@@ -113,11 +114,18 @@ static void read_total(struct sqlite_audit *a, const struct sqlite_row *row)
     }
 }
 
+bool sqlite_row_is_expendable(const struct sqlite_row *row)
+{
+    return row->table == TABLE_INSTANCE || (row->table == TABLE_KV && kv_is_history(row->fields[COLUMN_KEY].bytes));
+}
+
 static bool check_row(const struct sqlite_row *row, bool is_intact, void *arg)
 {
     struct auditor *a = arg;
     if (!is_intact) {
-        enum sqlite_verdict verdict = row->table == TABLE_INSTANCE ? VERDICT_USABLE : VERDICT_UNUSABLE;
+        enum sqlite_verdict verdict = sqlite_row_is_expendable(row) ? VERDICT_USABLE : VERDICT_UNUSABLE;
+        if (verdict == VERDICT_USABLE && row->table == TABLE_KV)
+            a->result->n_damaged_history++;
         report(a->result, verdict, "the %s row \"%.48s\" has a wrong checksum", sqlite_table_name(row->table),
                row->fields[COLUMN_KEY].bytes);
         return true;
@@ -208,7 +216,8 @@ static void check_total(struct sqlite_audit *a, size_t total)
         report(a, VERDICT_UNUSABLE, "some %s rows are outdated or were deleted earlier", sqlite_total_name(total));
         return;
     }
-    enum sqlite_verdict verdict = total == TABLE_INSTANCE ? VERDICT_USABLE : VERDICT_UNUSABLE;
+    bool lacks_only_history = total == TABLE_KV && n_stored - n_found == a->n_damaged_history;
+    enum sqlite_verdict verdict = total == TABLE_INSTANCE || lacks_only_history ? VERDICT_USABLE : VERDICT_UNUSABLE;
     report(a, verdict, "%" PRIu64 " of %" PRIu64 " %s rows are lost", n_stored - n_found, n_stored,
            sqlite_total_name(total));
 }

@@ -229,7 +229,7 @@ int sqlite_copy_read(struct sqlite_copy *c, uint64_t max_age_ms, store_record_fn
     else
         rc = err_set(e, ERR_FORMAT, "%s cannot be opened as a database", c->path);
 
-    struct sqlite_source from = {.db = db, .path = c->path, .has_damaged_instances = audit.verdict == VERDICT_USABLE};
+    struct sqlite_source from = {.db = db, .path = c->path, .has_expendable_damage = audit.verdict == VERDICT_USABLE};
     memcpy(c->damage, audit.finding, sizeof(audit.finding));
     buf_reset(&c->nodes);
     if (rc == 0)

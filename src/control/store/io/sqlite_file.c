@@ -17,6 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/io/clock.h"
@@ -33,8 +34,11 @@
 #define REVISION_RESERVE (UINT64_C(1) << 36) /* revisions that may be issued between two heartbeats */
 #define HEARTBEAT_MS     60000               /* Each one is a synced commit, which wears flash memory. */
 #define BOOT_ID_MAX      40
-#define HOLDS_PURGE_MIN  1024 /* minimum number of new `hold` rows before expired ones are purged */
-#define REOPEN_PAUSE     20   /* A failed attempt to reopen is followed by a pause this many times as long. */
+#define HOLDS_PURGE_MIN  1024      /* minimum number of new `hold` rows before expired ones are purged */
+#define REOPEN_PAUSE     20        /* A failed attempt to reopen is followed by a pause this many times as long. */
+#define GROWTH_BYTES     (4 << 20) /* One such step holds the whole history. */
+#define ROOM_BYTES       (8 << 20) /* for the next step, and for the WAL */
+#define SHORT_MS         5000      /* A disk counts as short of space for this long after it has refused a write. */
 
 struct sqlite_file {
     char *path;
@@ -45,14 +49,15 @@ struct sqlite_file {
     ino_t inode;
     /* Number of `hold` rows after the last purge, and an upper bound on the rows added since. */
     uint64_t n_holds, n_new_holds;
-    bool is_in_use;        /* Set by the first load or commit; enables heartbeats. */
-    bool has_heartbeat;    /* This process has reserved its revisions with a heartbeat. */
-    bool is_full;          /* The latest SQLite error was a lack of disk space. */
-    bool is_in_doubt;      /* See sqlite_file_is_in_doubt. */
-    uint64_t heartbeat_ms; /* monotonic time of the last heartbeat that has succeeded */
-    uint64_t reopen_ms;    /* monotonic time before which a read-only file is not reopened */
-    uint64_t revision;     /* starting revision for the registry */
-    uint64_t downtime_ms;  /* for how long no server has run, at least; UINT64_MAX if unknown */
+    bool is_in_use;          /* Set by the first load or commit; enables heartbeats. */
+    bool has_heartbeat;      /* This process has reserved its revisions with a heartbeat. */
+    bool is_full;            /* The latest SQLite error was a lack of disk space. */
+    bool is_in_doubt;        /* See sqlite_file_is_in_doubt. */
+    uint64_t heartbeat_ms;   /* monotonic time of the last heartbeat that has succeeded */
+    uint64_t short_until_ms; /* see SHORT_MS */
+    uint64_t reopen_ms;      /* monotonic time before which a read-only file is not reopened */
+    uint64_t revision;       /* starting revision for the registry */
+    uint64_t downtime_ms;    /* for how long no server has run, at least; UINT64_MAX if unknown */
     char boot_id[BOOT_ID_MAX];
 };
 
@@ -60,6 +65,8 @@ struct sqlite_file {
 static int db_error(struct sqlite_file *f, struct err *e)
 {
     f->is_full = sqlite_is_full(f->database.db);
+    if (f->is_full)
+        f->short_until_ms = clock_mono_ms() + SHORT_MS;
     return sqlite_error(f->database.db, f->path, e);
 }
 
@@ -273,7 +280,7 @@ static struct sqlite_source source_of(const struct sqlite_file *f)
     return (struct sqlite_source){.db = f->database.db,
                                   .path = f->path,
                                   .downtime_ms = f->downtime_ms,
-                                  .has_damaged_instances = f->database.audit.verdict == VERDICT_USABLE};
+                                  .has_expendable_damage = f->database.audit.verdict == VERDICT_USABLE};
 }
 
 /* Returns an error if a failed attempt to reopen the file has left it closed. */
@@ -309,6 +316,32 @@ int sqlite_file_kv_each(struct sqlite_file *f, kv_visit_fn *each, void *arg, str
 
 /* ── writing ── */
 
+static bool has_room(const struct sqlite_file *f)
+{
+    struct statvfs disk;
+    if (clock_mono_ms() < f->short_until_ms)
+        return false;
+    bool is_known = statvfs(f->path, &disk) == 0 && disk.f_blocks > 0; /* A tmpfs without a limit reports no size. */
+    return !is_known || (uint64_t)disk.f_bavail * disk.f_frsize >= ROOM_BYTES;
+}
+
+/* A checkpoint that cannot extend the file stops all writes. The history grows even if the registry does not, so the
+ * file gets its pages in large steps, before the disk fills up. */
+bool sqlite_file_reserve(struct sqlite_file *f)
+{
+    struct stat st;
+    if (!has_room(f))
+        return false;
+    if (f->database.is_read_only || stat(f->path, &st) != 0) /* The commit will say what is wrong. */
+        return true;
+
+    int step_bytes = GROWTH_BYTES;
+    sqlite3_int64 least_bytes = MAX(st.st_size, 1);
+    (void)sqlite3_file_control(f->database.db, "main", SQLITE_FCNTL_CHUNK_SIZE, &step_bytes);
+    (void)sqlite3_file_control(f->database.db, "main", SQLITE_FCNTL_SIZE_HINT, &least_bytes);
+    return true;
+}
+
 /* Begins a write transaction. Returns 0, an SQLite failure as ERR_*, or ERR_IO if the path no longer refers to the open
  * file. */
 static int begin_transaction(struct sqlite_file *f, struct err *e)
@@ -342,7 +375,7 @@ static int end_transaction(struct sqlite_file *f, int code, uint64_t commit_numb
     return rc;
 }
 
-int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes, const struct kv *kv, struct err *e)
+static int try_commit(struct sqlite_file *f, const struct sqlite_write *writes, const struct kv *kv, struct err *e)
 {
     int rc = begin_use(f, e);
     f->is_in_doubt = false;
@@ -369,6 +402,16 @@ int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes,
     f->mark.commit_number = commit_number;
     sqlite_lock_write_mark(f->database.lock_fd, &f->mark);
     return 0;
+}
+
+int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes, const struct kv *kv, struct err *e)
+{
+    int rc = try_commit(f, writes, kv, e);
+    bool lacks_space = rc != 0 && f->is_full && !f->is_in_doubt && f->database.db != NULL;
+    /* After a checkpoint, the second attempt reuses the WAL instead of extending it. */
+    if (lacks_space && sqlite3_wal_checkpoint(f->database.db, NULL) == SQLITE_OK)
+        rc = try_commit(f, writes, kv, e);
+    return rc;
 }
 
 /* Commits the current time, and a revision REVISION_RESERVE above `revision`, from which the next server process can

@@ -24,6 +24,8 @@ uint64_t sqlite_file_revision(const struct sqlite_file *f);
 uint64_t sqlite_file_registry_id(const struct sqlite_file *f);
 /* Returns the reason that the file is open for reading only, or NULL. */
 const char *sqlite_file_read_only_reason(const struct sqlite_file *f);
+/* Reserves room for the history. Returns false if the disk is nearly full, or has just refused a write for that. */
+bool sqlite_file_reserve(struct sqlite_file *f);
 /* Describes damage that the operator has yet to review, or writes "". Deleting FILE.damaged ends that. */
 void sqlite_file_describe_damage(const struct sqlite_file *f, char out[ERR_TEXT_MAX]);
 /* Implements store_vtable.load. On success, also writes the first heartbeat. */

@@ -16,6 +16,7 @@
 #include "model/registry/setting/value.h"
 #include "model/spec/spec_text.h"
 #include "base/text/ascii.h"
+#include "control/store/io/sqlite_audit.h"
 #include "control/store/io/sqlite_ops.h"
 #include "control/store/io/sqlite_schema.h"
 #include "control/store/io/sqlite_table.h"
@@ -214,7 +215,7 @@ static bool load_row(const struct sqlite_row *row, bool is_intact, void *arg)
 {
     struct loader *l = arg;
     l->row = row;
-    if (!is_intact && row->table == TABLE_INSTANCE && l->from->has_damaged_instances)
+    if (!is_intact && sqlite_row_is_expendable(row) && l->from->has_expendable_damage)
         return true;
     if (is_intact && row->table == TABLE_HOLD && row->fields[HOLD_UNTIL_MS].number <= l->now_ms)
         return true;

@@ -11,7 +11,7 @@ struct sqlite_source {
     sqlite3 *db;
     const char *path;           /* file name for error messages */
     uint64_t downtime_ms;       /* see store_record.downtime_ms; copied into the loaded records */
-    bool has_damaged_instances; /* The audit has reported them, so the load skips them. */
+    bool has_expendable_damage; /* The audit has reported it, so the load skips those rows. */
 };
 
 /* Implements store_vtable.load. Returns ERR_FORMAT if a row is invalid or damaged. */

@@ -84,6 +84,16 @@ def test_damaged_instance_is_skipped_with_an_alert(server):
     assert s.call("INFO", "store")["store_damaged"] == ""
 
 
+def test_damaged_history_does_not_stop_the_server(server):
+    s = server(options=SQLITE)
+    register(s, 1)
+    s.stop()
+    change_bytes(database(s), b"event=registered", b"event=registeret")
+    s.start()
+    assert addresses(s) == ["10.0.0.1"] and "registeret" not in s.cli("events").stdout
+    s.wait_log("event=store_row_damaged table=kv key=history/")
+
+
 def test_damaged_drain_is_an_error_until_it_is_repaired(server):
     s = server(options=SQLITE)
     register(s, 1)

@@ -378,7 +378,8 @@ def test_start_on_a_full_disk(small_disk, end):
         fill(small_disk / "filler")
         s.restart()
         assert s.query_records(NAME, "A") == ["10.0.0.1"] and call(s, "RENEW", "web", "10-0-0-1-80") == LEASE_S
-        assert is_refused(call(s, "REGISTER", "web", "10.0.0.2", 80))
+        large = [word for k in range(8) for word in ("META", f"k{k}", "v" * 500)]  # A WAL that was left has some room.
+        assert any(is_refused(call(s, "REGISTER", "many", "10.0.0.2", port, *large)) for port in range(1, 100))
         s.wait_log(f"{path}: no space left on the disk")
         os.unlink(small_disk / "filler")
         retry(s, "REGISTER", "web", "10.0.0.3", 80)
