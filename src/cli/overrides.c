@@ -10,6 +10,7 @@
 #include "base/array.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
+#include "cli/events/stream.h"
 #include "client/cmdline/screen.h"
 #include "client/pager.h"
 
@@ -240,19 +241,6 @@ void override_print_target(const struct override *o, struct buf *out)
     }
 }
 
-/* Quotes a value with spaces, so that a reason cannot imitate the fields after it. */
-static void write_value(struct buf *out, const char *value)
-{
-    if (strpbrk(value, " \"") == NULL) {
-        screen_text(out, value);
-        return;
-    }
-    struct buf quoted = {0};
-    buf_json_string(&quoted, value, strlen(value));
-    screen_text(out, buf_cstr(&quoted));
-    buf_fini(&quoted);
-}
-
 void override_print_event(const struct reply *event, struct buf *out)
 {
     static const char *const names[] = {"tag",    "region", "share", "weight", "priority",
@@ -262,14 +250,7 @@ void override_print_event(const struct reply *event, struct buf *out)
         buf_putc(out, ' ');
         screen_text(out, reply_field_text(event, "id", "?"));
     }
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        char number[NUMBER_TEXT_SIZE];
-        const char *value = reply_field_text(event, names[i], number_field(event, names[i], number));
-        if (cstr_is_empty(value))
-            continue;
-        buf_printf(out, "  %s=", names[i]);
-        write_value(out, value);
-    }
+    stream_print_fields(event, names, ARRAY_LEN(names), out);
 }
 
 bool override_is_event(const char *name)

@@ -118,9 +118,9 @@ void modules_change(struct modules *m, const struct registry_change *change)
     CALL_RUNNING(m, on_change, change);
 }
 
-void modules_setting(struct modules *m, const struct registry_setting *setting)
+void modules_setting(struct modules *m, const struct setting_change *change)
 {
-    CALL_RUNNING(m, on_setting, setting);
+    CALL_RUNNING(m, on_setting, change);
 }
 
 void modules_tokens(struct modules *m, const struct access_tokens *tokens)

@@ -58,7 +58,7 @@ void modules_emit(struct modules *m, enum module_event event);
 /* Passes a registry change to each running module. */
 void modules_change(struct modules *m, const struct registry_change *change);
 /* Passes a changed setting to each running module. */
-void modules_setting(struct modules *m, const struct registry_setting *setting);
+void modules_setting(struct modules *m, const struct setting_change *change);
 /* Passes a new token set to each running module. */
 void modules_tokens(struct modules *m, const struct access_tokens *tokens);
 /* Calls `visit` for each connection of a client to a running module. */

@@ -173,14 +173,15 @@ static void on_change(void *arg, const struct registry_change *change)
 }
 
 /* Called by the core for each changed setting, which it passes to the modules. */
-static void on_setting(void *arg, const struct registry_setting *setting)
+static void on_setting(void *arg, const struct setting_change *change)
 {
     struct server *s = arg;
+    const struct registry_setting *setting = change->setting;
     if (setting->kind == SETTING_CONFIG)
         s->shared.may_differ = true; /* A reload must not run inside the core. */
     if (setting->kind == SETTING_TOKEN)
         buf_append(&s->tokens.changed, setting->key, strlen(setting->key) + 1);
-    modules_setting(&s->modules, setting);
+    modules_setting(&s->modules, change);
 }
 
 static void on_history_changed(void *arg)

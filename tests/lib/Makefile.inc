@@ -12,7 +12,7 @@ etcd_model_sources = tests/lib/fakes/etcd_model.c \
 	tests/lib/fakes/etcd_model.h tests/lib/fakes/etcd_model_private.h tests/lib/fakes/etcd_model_server.c \
 	tests/lib/fakes/etcd_model_watch.c tests/lib/fakes/etcd_store.c tests/lib/fakes/etcd_store.h \
 	tests/lib/c/virtual_time.c tests/lib/c/virtual_time.h
-EXTRA_DIST += tests/lib/c/config_text.h tests/lib/c/sample_result.h tests/lib/c/temporary.h tests/lib/fakes/look_up.c tests/lib/fakes/systemctl
+EXTRA_DIST += tests/lib/c/any_period.h tests/lib/c/config_text.h tests/lib/c/sample_result.h tests/lib/c/temporary.h tests/lib/fakes/look_up.c tests/lib/fakes/systemctl
 
 # The fakes of the clock and of the log. The second also needs $(WRAP_LOG) in _LDFLAGS.
 fake_clock = tests/lib/fakes/clock.c tests/lib/fakes/clock.h

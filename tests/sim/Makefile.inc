@@ -4,6 +4,7 @@ sim_tests = \
 	tests/sim/test_cluster_node \
 	tests/sim/test_cluster_overrides \
 	tests/sim/test_cluster_scenarios \
+	tests/sim/test_durations \
 	tests/sim/test_etcd_model \
 	tests/sim/test_names \
 	tests/sim/test_region_loss \
@@ -76,6 +77,8 @@ world_libs = libagent.a $(CLIENT_LIBS) libbase_io.a $(PURE_LIBS) -lm
 tests_sim_test_everyday_SOURCES = tests/sim/test_everyday.c tests/sim/everyday.c tests/sim/everyday.h \
 	tests/sim/requests_judge.c tests/sim/requests_judge.h $(world_sources)
 tests_sim_test_everyday_LDADD = $(world_libs)
+tests_sim_test_durations_SOURCES = tests/sim/test_durations.c $(world_sources)
+tests_sim_test_durations_LDADD = $(world_libs)
 tests_sim_test_names_SOURCES = tests/sim/test_names.c tests/sim/expect.c tests/sim/expect.h $(world_sources)
 tests_sim_test_names_LDADD = $(world_libs)
 tests_sim_test_names_random_SOURCES = tests/sim/test_names_random.c tests/sim/names_judge.c tests/sim/names_judge.h \

@@ -343,7 +343,7 @@ void lone_module_on_change(const struct registry_change *change)
     cluster_module.on_change(module, change);
 }
 
-void lone_module_on_setting(const struct registry_setting *setting)
+void lone_module_on_setting(const struct setting_change *setting)
 {
     cluster_module.on_setting(module, setting);
 }

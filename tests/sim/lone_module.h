@@ -26,7 +26,7 @@ void lone_module_free(void);
 
 void lone_module_event(enum module_event event);
 void lone_module_on_change(const struct registry_change *change);
-void lone_module_on_setting(const struct registry_setting *setting);
+void lone_module_on_setting(const struct setting_change *setting);
 uint64_t lone_module_next_ms(void);
 void lone_module_receive(const struct proxy_request *q);
 void lone_module_reload(const char *config);

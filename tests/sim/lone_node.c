@@ -409,7 +409,7 @@ static void on_change(void *arg, const struct registry_change *effect)
               instance_state_name(effect->new_state), finding, instance_is_overlaid(i) ? " in the overlay" : "");
 }
 
-static void on_setting(void *arg, const struct registry_setting *setting)
+static void on_setting(void *arg, const struct setting_change *setting)
 {
     struct lone_node *n = arg;
     if (n->is_in_module)

@@ -11,7 +11,6 @@
 #include "tests/lib/c/sample_result.h"
 
 #define BOOT_MS          UINT64_C(5000000)
-#define WALL_US          UINT64_C(1700000000000000)
 #define ITERATION_MAX_US 1000    /* Maximum duration of an event loop iteration. */
 #define RESTART_US       1000000 /* Delay before the simulated supervisor restarts a process that has exited. */
 #define SLEEP_US         900000
@@ -124,7 +123,7 @@ static void read_clocks(struct node *n)
 {
     n->time.mono_ms = node_boot_ms(n);
     n->time.now_ms = lease_clock_advance(&n->clock, n->time.mono_ms);
-    n->time.wall_us = WALL_US + n->all->time->now_us;
+    n->time.wall_us = NODE_WALL_US + n->all->time->now_us;
 }
 
 static void begin_cluster_iteration(struct node *n)

@@ -14,6 +14,7 @@
 #include "tests/lib/c/virtual_time.h"
 #include "tests/lib/fakes/etcd_model.h"
 
+#define NODE_WALL_US  UINT64_C(1700000000000000) /* The wall clock at virtual time 0. */
 #define NODES_MAX     7
 #define PROBE_TIMEOUT "timeout" /* A probe with this output lasts for the timeout of its check. */
 

@@ -17,6 +17,8 @@
 
 #include "base/buf.h"
 
+struct alert_tracker;
+
 #define SECOND       1000U
 #define STEP_MS      250U /* The time between two observations. */
 #define HOSTS_MAX    10
@@ -135,6 +137,8 @@ void world_end(struct world *w, struct fault fault);
 void world_step(struct world *w); /* Advances by STEP_MS, and observes all names. */
 void world_run(struct world *w, uint32_t ms);
 const struct name *world_name(const struct world *w, const char *text);
+const struct alert_tracker *world_history(const struct world *w, unsigned server); /* The server must be running. */
+int64_t world_ms_of(const struct world *w, uint64_t wall_us); /* Converts the time of one of its events. */
 void world_note(struct world *w, const char *format, ...) __attribute__((format(printf, 2, 3))); /* For the timeline. */
 
 #define SET_TEXT_MAX (3 * HOSTS_MAX + 2)

@@ -149,7 +149,7 @@ static void join(struct world *w, struct node *n)
         if (all->server[k].has_joined)
             save_history(all, all->server[k].tracker);
     for (unsigned k = 0; k < all->n_history; k++)
-        alert_history_restore(s->tracker, &all->history[k]->event);
+        alert_history_merge(s->tracker, &all->history[k]->event, 0, 0);
     alert_tracker_recall(s->tracker, n->time.wall_us);
     s->has_joined = true;
     s->joined_ms = w->now_ms;
@@ -335,6 +335,17 @@ static bool has_critical_alert(const struct alert_tracker *tracker, const char *
 {
     const struct alert_event *event = alert_latest(tracker, service, subject);
     return event != NULL && alert_kind_is_failure(event->kind) && event->severity == SEVERITY_CRITICAL;
+}
+
+const struct alert_tracker *world_history(const struct world *w, unsigned server)
+{
+    return w->servers->server[server].tracker;
+}
+
+int64_t world_ms_of(const struct world *w, uint64_t wall_us)
+{
+    uint64_t now_us = NODE_WALL_US + w->servers->time.now_us;
+    return (int64_t)w->now_ms - (int64_t)(now_us - wall_us) / 1000;
 }
 
 bool world_server_pages(const struct world *w, unsigned server, const struct name *name)

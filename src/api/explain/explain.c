@@ -1,5 +1,5 @@
-/* Explains why a DNS name does or does not resolve. Instances store no time of their last state change; the change log
- * and the alerts supply it.
+/* Explains why a DNS name does or does not resolve. Instances store no time of their last state change; the history
+ * supplies it.
  *
  * No result, not even the choice between an explanation and an error, may depend on a service that the client may not
  * read. Such services are therefore removed from the lookup, and access is decided by the name alone. */
@@ -267,22 +267,24 @@ static void write_row(struct explanation *x, const struct explain_row *row)
     writer_close_map(x->w);
 }
 
-/* Returns true if the change, which may be NULL, concerns this instance. */
-static bool is_about(const struct change *change, const struct instance *i)
+/* Sets the time at which the instance's state or failure began. If the history cannot tell, it is the time since which
+ * that would have had a change. */
+static void date_state(const struct render_context *context, const struct instance *i, struct explain_row *row)
 {
-    if (change == NULL || change->setting != NULL)
-        return false;
-    return label_equal(change->service, i->service->name) && label_equal(change->id, i->spec->id);
+    if (i->verdict.state == STATE_CRITICAL)
+        row->since_us = alert_failing_since(context->alerts, i);
+    if (row->since_us == 0)
+        row->since_us = alert_history_state_since(context->alerts, i);
+    row->is_exact = row->since_us != 0;
+    if (row->is_exact)
+        return;
+    uint64_t registered_us = context->time->wall_us - (context->time->now_ms - i->registered_ms) * 1000;
+    row->since_us = MAX(registered_us, alert_history_complete_since(context->alerts));
 }
 
-/* Writes the row of a registered instance, with the time at which its state began. That is the time of the alert
- * for that state, or else of its latest change, or else of its registration. If the change log has dropped that change,
- * the time of the log's next entry is shown as a lower bound of the age. */
+/* Writes the row of a registered instance. */
 static void write_instance(struct explanation *x, const struct instance *i)
 {
-    const struct loop_time *time = x->context->time;
-    const struct alert_event *alert = alert_of_state(x->context->alerts, i);
-    const struct change *change = changelog_after(x->context->changelog, i->revision - 1);
     enum served_reason reason = publish_lookup_reason(x->context->publisher, &x->match, i);
     char cause[CAUSE_MAX], outlook[TEXT_MAX], source[SOURCE_MAX + 1];
     bool is_failing = instance_grade(i) != GRADE_UP && i->drains == 0;
@@ -295,19 +297,12 @@ static void write_instance(struct explanation *x, const struct instance *i)
         .cause = describe_cause(x, i, reason, cause),
         .outlook = describe_outlook(x, i, reason, outlook),
         .source = registry_source(x->context->registry, i, source),
-        .is_exact = is_about(change, i) && change->old_state != i->verdict.state,
     };
     if (row.finding != NULL && i->remote_owner != NULL)
         row.owner = i->remote_owner->name;
     if (is_failing && host_instances_has_own_name(x->context->host_instances, i))
         row.advice = OWN_NAME_ADVICE;
-    if (alert != NULL && alert_kind_is_failure(alert->kind))
-        row.since_us = alert->wall_us;
-    else if (change != NULL)
-        row.since_us = change->wall_us;
-    else
-        row.since_us = time->wall_us - (time->now_ms - i->registered_ms) * 1000;
-
+    date_state(x->context, i, &row);
     write_row(x, &row);
 }
 
@@ -537,7 +532,7 @@ static void describe_match(struct explanation *x, const char *name)
 static bool describe_departure(struct explanation *x, const char *service)
 {
     char text[DEPARTURE_TEXT_MAX];
-    const struct change *departure = departure_find(x->context, service);
+    const struct alert_event *departure = departure_find(x->context, service);
     if (departure == NULL || x->match.is_static || x->match.is_host)
         return false;
     writer_text(x->w, NULL, departure_describe(x->context, departure, text));

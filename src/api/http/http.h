@@ -21,6 +21,7 @@
 
 #include "model/access/access.h"
 #include "nameserver/answer/db/db.h"
+#include "base/period.h"
 #include "base/buf.h"
 #include "base/metrics.h"
 #include "base/rng.h"
@@ -187,8 +188,9 @@ struct http_server {
     uint64_t generation;                      /* increases when the settings, the tokens or the servers change */
     uint64_t n_requests;                      /* that have been received completely */
     const struct alert_tracker *alert_events; /* alert events for /v1/history */
-    const struct host_reports *host_reports;  /* may be NULL */
-    struct notify *notify;                    /* for the silences; may be NULL */
+    period_parse_fn *parse_period;
+    const struct host_reports *host_reports; /* may be NULL */
+    struct notify *notify;                   /* for the silences; may be NULL */
     struct querylog *querylog;
     struct answer_reader *reader; /* answers DNS queries for /v1/query on this thread; may be NULL */
     struct http_app app;

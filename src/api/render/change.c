@@ -1,4 +1,4 @@
-/* Writes a change to the registry as JSON or RESP, for clients that watch it and for the audit trail. */
+/* Writes a change to the registry as JSON or RESP, for clients that watch it. */
 #include <string.h>
 
 #include "api/render/render.h"
@@ -64,57 +64,16 @@ static void write_actor(struct writer *w, const char *text)
     writer_text(w, "interface", by.interface);
 }
 
-/* Writes the name of the event as the field `key`, and then the override's target and its new values. */
-static void write_override_fields(struct writer *w, const char *key, const struct registry_setting *setting)
-{
-    struct override o;
-
-    must(setting->kind == SETTING_OVERRIDE);
-    int rc = override_decode(setting, &o, NULL);
-    must(rc == 0);
-    writer_text(w, key, setting_event_name(setting));
-    override_write_fields(w, &o);
-}
-
 void render_override_change(struct writer *w, const struct change *c)
 {
+    struct override o;
+    int rc = override_decode(c->setting, &o, NULL);
+    must(rc == 0);
+
     writer_open_map(w, NULL);
     writer_number(w, "revision", c->revision);
-    write_override_fields(w, "kind", c->setting);
-    writer_number(w, "time_us", c->wall_us);
-    write_actor(w, c->actor);
-    writer_close_map(w);
-}
-
-static void write_audited_instance_fields(struct writer *w, const struct change *c)
-{
-    writer_text(w, "event", change_kind_name(c->kind));
-    writer_text(w, "service", c->service);
-    writer_text(w, "id", c->id);
-    writer_text(w, "address", c->address);
-    writer_number(w, "port", c->port);
-    writer_text(w, "state", instance_state_name(c->new_state));
-}
-
-static void write_audited_setting_fields(struct writer *w, const struct registry_setting *setting)
-{
-    if (!setting_is_private(setting)) {
-        write_override_fields(w, "event", setting);
-        return;
-    }
-    writer_text(w, "event", setting_event_name(setting));
-    writer_text(w, "name", setting->key);
-}
-
-void render_audit(struct writer *w, const struct change *c, uint64_t number)
-{
-    writer_open_map(w, NULL);
-    writer_text(w, "severity", "audit");
-    if (c->setting != NULL)
-        write_audited_setting_fields(w, c->setting);
-    else
-        write_audited_instance_fields(w, c);
-    writer_number(w, "number", number);
+    writer_text(w, "kind", setting_event_name(c->setting));
+    override_write_fields(w, &o);
     writer_number(w, "time_us", c->wall_us);
     write_actor(w, c->actor);
     writer_close_map(w);

@@ -89,9 +89,6 @@ void render_change(struct writer *w, const struct render_context *context, const
 void render_override_change(struct writer *w, const struct change *c);
 /* Writes an instance of a snapshot, as a change of the kind "present". */
 void render_present(struct writer *w, const struct render_context *context, const struct instance *i);
-/* Writes a change that a client requested as an entry of the audit trail. `number` is the position from which a client
- * can resume; see event_cursor_number. */
-void render_audit(struct writer *w, const struct change *c, uint64_t number);
 
 /* ── host.c ── */
 

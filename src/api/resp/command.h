@@ -13,6 +13,7 @@
 #include <stdint.h>
 
 #include "model/access/access.h"
+#include "base/period.h"
 #include "base/metrics.h"
 #include "platform/config/config.h"
 #include "control/core/core.h"
@@ -86,6 +87,7 @@ struct command_server {
     struct notify *notify;
     const struct registry_options *options; /* limits on lease durations and instance spec sizes */
     const struct loop_time *time;           /* time of the current event loop iteration */
+    period_parse_fn *parse_period;
     const char *version;
     const char *local_client_address;   /* for an instance that a client on this host registers without one */
     const struct access_tokens *tokens; /* NULL if authentication is not required */

@@ -6,32 +6,59 @@
 #include "api/resp/resp_backend.h"
 #include "nameserver/querylog/querylog.h"
 
-#define DEFAULT_COUNT 100 /* number of events returned if COUNT is omitted */
+#define DEFAULT_COUNT 100 /* number of events returned without COUNT and SINCE */
 
 /* ── EVENTS ── */
 
-/* EVENTS|AUDIT [<service>|<pattern>] [COUNT n]: lists the latest alerts and recoveries. AUDIT adds the changes that
- * clients made. */
+struct events_args {
+    const char *since, *until; /* NULL if absent */
+    uint64_t count;
+};
+
+/* Parses the options from argument `first` on. On failure, writes an error reply and returns false. */
+static bool parse_events_options(struct command_call *call, size_t first, struct events_args *out)
+{
+    bool has_count = false;
+    *out = (struct events_args){.count = DEFAULT_COUNT};
+    for (size_t at = first; at < call->argc; at += 2) {
+        if (command_is(&call->argv[at], "SINCE")) {
+            out->since = call->argv[at + 1].text;
+        } else if (command_is(&call->argv[at], "UNTIL")) {
+            out->until = call->argv[at + 1].text;
+        } else if (!command_is(&call->argv[at], "COUNT")) {
+            command_bad_arg(call, at, "COUNT, followed by a number, or SINCE or UNTIL, followed by a time");
+            return false;
+        } else if (command_parse_number(&call->argv[at + 1], &out->count)) {
+            has_count = true;
+        } else {
+            command_bad_arg(call, at + 1, "a number");
+            return false;
+        }
+    }
+    if (out->since != NULL && !has_count)
+        out->count = UINT64_MAX;
+    return true;
+}
+
+/* EVENTS|AUDIT [<service>|<pattern>] [COUNT n] [SINCE time] [UNTIL time]: lists the latest alerts and recoveries. AUDIT
+ * adds all other changes. The number of arguments tells a keyword from a service of the same name. */
 enum command_outcome command_events(struct command_call *call)
 {
     const struct render_context context = command_context(call);
-    bool has_service = call->argc == 2 || call->argc == 4;
-    bool has_count = call->argc >= 3;
+    bool has_service = call->argc % 2 == 0;
     const char *service = has_service ? call->argv[1].text : NULL;
-    uint64_t count = DEFAULT_COUNT;
+    struct events_args args;
     struct event_cursor events;
+    struct err e;
 
-    if (has_count) {
-        size_t at = call->argc - 2;
-        if (!command_is(&call->argv[at], "COUNT"))
-            return command_bad_arg(call, at, "COUNT, followed by a number");
-        if (!command_parse_number(&call->argv[at + 1], &count))
-            return command_bad_arg(call, at + 1, "a number");
-    }
+    if (!parse_events_options(call, has_service ? 2 : 1, &args))
+        return COMMAND_REPLIED;
     if (has_service && !command_check_pattern(call, service))
         return COMMAND_REPLIED;
     event_cursor_init(&events, service, command_is(&call->argv[0], "AUDIT"));
-    return command_start_listing(call, listing_of_events(&context, &events, count));
+    if (call->server->parse_period(args.since, args.until, context.time->wall_us, &events.period, &e) != 0)
+        return command_fail_err(call, &e);
+    return command_start_listing(call, listing_of_events(&context, &events, args.count));
 }
 
 /* ── QUERIES ── */

@@ -8,6 +8,7 @@
 #include "api/resp/command_private.h"
 #include "api/resp/resp_backend.h"
 #include "base/text/cstr.h"
+#include "control/alerts/notice.h"
 #include "model/spec/author.h"
 
 /* ── TOKEN LIST ── */
@@ -120,6 +121,14 @@ static void add_connection(void *arg, const struct access_client *c)
     add_actor(l, anonymous.actor);
 }
 
+/* Returns true once the list is full. */
+static bool add_author(void *arg, const struct alert_event *event)
+{
+    struct client_list *l = arg;
+    add_actor(l, notice_actor(event));
+    return l->n == TOKEN_CLIENTS_MAX;
+}
+
 /* Writes the clients that are connected to this server, and those that have recently made a change at any node. */
 static void write_clients(struct writer *w, const struct command_call *call)
 {
@@ -128,9 +137,7 @@ static void write_clients(struct writer *w, const struct command_call *call)
 
     if (s->each_client != NULL)
         s->each_client(s->daemon, add_connection, &l);
-    for (const struct change *c = changelog_after(s->changelog, 0); c != NULL;
-         c = changelog_after(s->changelog, c->revision))
-        add_actor(&l, actor_parse(c->actor));
+    (void)alert_history_find_back(s->alerts, add_author, &l);
     writer_open_array(w, "clients");
     for (size_t i = 0; i < l.n; i++) {
         writer_open_map(w, NULL);

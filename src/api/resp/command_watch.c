@@ -55,13 +55,12 @@ static bool parse_watch(struct command_call *call, struct watch_args *out)
 /* Creates a watch of registry changes or, for EVENTS and AUDIT, of the event history. */
 static struct watch *create_watch(const struct command_call *call, const struct watch_args *args)
 {
-    const struct render_context context = command_context(call);
     struct event_cursor events;
 
     if (!args->is_events)
         return watch_new(call->server, &call->client->access, args->service, args->has_from ? &args->from : NULL);
     event_cursor_init(&events, args->service, args->is_audit);
-    event_cursor_resume(&events, &context, args->from);
+    events.number = args->from;
     return watch_new_events(&events);
 }
 

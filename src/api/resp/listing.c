@@ -184,7 +184,7 @@ static enum step step_events(struct listing *l, struct writer *w)
     if (!event_cursor_next(&l->events, &l->context))
         return STEP_END;
     if (w != NULL)
-        event_cursor_write(&l->events, w);
+        event_cursor_write(&l->events, &l->context, w);
     return STEP_ITEM;
 }
 

@@ -264,12 +264,12 @@ static enum watch_result pump_events(struct framer *f, size_t budget)
     size_t end_len = bytes->len + budget;
 
     while (event_cursor_next(events, &f->context)) {
-        event_cursor_write(events, begin_frame(f, "event", event_cursor_number(events)));
+        event_cursor_write(events, &f->context, begin_frame(f, "event", events->number));
         if (bytes->len >= end_len || bytes->failed)
             return WATCH_MORE;
     }
     if (!f->watch->are_events_live)
-        write_marker(f, "live", event_cursor_number(events));
+        write_marker(f, "live", events->number);
     f->watch->are_events_live = true;
     return WATCH_CURRENT;
 }

@@ -149,12 +149,13 @@ const struct cli_command cli_commands[] = {
     },
     {
         .name = "events",
-        .usage = "[--count N] [--follow] [--alerts] [SERVICE | PATTERN]",
+        .usage = "[--count N] [--since TIME] [--until TIME] [--follow] [--alerts] [SERVICE | PATTERN]",
         .summary = "print recent changes, failures and recoveries, oldest first",
         .details =
-            "The list includes alerts about the server itself. With --follow, the client streams new events and\n"
-            "reconnects if the connection is lost.\n",
-        .example = "--follow web",
+            "Changes show their authors, and durations count from the failure. The list outlasts a restart, and\n"
+            "includes alerts about the server itself. A warning says if it does not reach back to --since. With\n"
+            "--follow, the client streams new events and reconnects if the connection is lost.\n",
+        .example = "--since 1d --until 18:00 web",
         .options = events_options,
         .run = cli_cmd_events,
     },

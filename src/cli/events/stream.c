@@ -13,6 +13,7 @@
 #include "base/io/backoff.h"
 #include "base/io/clock.h"
 #include "base/xalloc.h"
+#include "client/cmdline/screen.h"
 #include "model/spec/spec.h"
 
 /* The elements of a frame. A "live" frame has no object. */
@@ -204,4 +205,31 @@ int stream_run(struct stream *s)
         forget(s, p);
     map_fini(&s->instances);
     return status;
+}
+
+/* Quotes a value with spaces, so that a reason cannot imitate the fields after it. */
+static void write_value(struct buf *out, const char *value)
+{
+    if (strpbrk(value, " \"") == NULL) {
+        screen_text(out, value);
+        return;
+    }
+    struct buf quoted = {0};
+    buf_json_string(&quoted, value, strlen(value));
+    screen_text(out, buf_cstr(&quoted));
+    buf_fini(&quoted);
+}
+
+void stream_print_fields(const struct reply *event, const char *const *names, size_t n, struct buf *out)
+{
+    for (size_t i = 0; i < n; i++) {
+        int64_t number = reply_field_number(event, names[i], -1);
+        const char *text = reply_field_text(event, names[i], "");
+        if (text[0] != '\0') {
+            buf_printf(out, "  %s=", names[i]);
+            write_value(out, text);
+        } else if (number >= 0) {
+            buf_printf(out, "  %s=%" PRId64, names[i], number);
+        }
+    }
 }

@@ -24,4 +24,7 @@ struct stream {
  * status. */
 int stream_run(struct stream *s);
 
+/* Appends "  NAME=VALUE" for each of these fields that the event has. */
+void stream_print_fields(const struct reply *event, const char *const *names, size_t n, struct buf *out);
+
 #endif

@@ -38,8 +38,9 @@ const char *screen_color(const char *word)
     static const struct {
         const char *word, *color;
     } colors[] = {
-        {"passing", GREEN},      {"warning", YELLOW}, {"critical", RED}, {"starting", CYAN}, {"draining", YELLOW},
-        {"maintenance", YELLOW}, {"held", YELLOW},    {"lost", RED},     {"ok", GREEN},      {"error", RED},
+        {"passing", GREEN},      {"warning", YELLOW},  {"critical", RED},  {"starting", CYAN}, {"draining", YELLOW},
+        {"maintenance", YELLOW}, {"held", YELLOW},     {"lost", RED},      {"ok", GREEN},      {"error", RED},
+        {"failing", RED},        {"recovered", GREEN}, {"silent", YELLOW},
     };
     for (size_t i = 0; i < ARRAY_LEN(colors); i++) {
         size_t len = strlen(colors[i].word);

@@ -116,6 +116,7 @@ static void report_outage(struct local_node *n, const struct cluster_status *sta
     struct condition outage = {.subject = CONDITION_ETCD,
                                .severity = SEVERITY_CRITICAL,
                                .is_cluster_wide = n->reporter.own == 0,
+                               .age_ms = status->age_ms,
                                .reason = node_outage_reason(status)};
     if (n->reporter.own != 0)
         outage.excluded = ~n->reporter.own;
@@ -138,6 +139,7 @@ static void check_quota(struct local_node *n)
             break;
         }
     }
+    n->role.is_near_quota = condition.reason != NULL;
     alerting_report(n->late.alerting, &condition);
 }
 
@@ -196,6 +198,7 @@ static void check_node(struct local_node *n, const struct cluster_node *node)
         if (node->absent_ms < RESTART_MS)
             return;
         condition.reason = "the node left the cluster or its etcd session expired";
+        condition.age_ms = node->absent_ms;
     }
     alerting_report(n->late.alerting, &condition);
 }

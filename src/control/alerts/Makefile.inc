@@ -18,10 +18,16 @@ libalerts_a_SOURCES = \
 	src/control/alerts/host_reports.c \
 	src/control/alerts/host_reports.h \
 	src/control/alerts/judge.c \
+	src/control/alerts/notice.c \
+	src/control/alerts/notice.h \
+	src/control/alerts/onset.c \
+	src/control/alerts/onset.h \
 	src/control/alerts/phrases.c \
 	src/control/alerts/phrases.h \
 	src/control/alerts/present.c \
 	src/control/alerts/recent_events.c \
 	src/control/alerts/recent_events.h \
 	src/control/alerts/rules.h \
+	src/control/alerts/thinning.c \
+	src/control/alerts/timeline.c \
 	src/control/alerts/tracker.h

@@ -55,6 +55,8 @@ void alert_tracker_free(struct alert_tracker *tracker)
     if (tracker == NULL)
         return;
     recent_events_fini(&tracker->history);
+    buf_fini(&tracker->details);
+    map_free_entries(&tracker->onsets, offsetof(struct onset, node));
     allowances_fini(&tracker->allowances);
     alerts_fini(&tracker->alerts);
     free(tracker);
@@ -77,38 +79,12 @@ struct alert_table *alert_tracker_table(struct alert_tracker *tracker)
     return &tracker->alerts;
 }
 
-/* ── history ── */
-
-const struct alert_event *alert_history_next(const struct alert_tracker *tracker, uint64_t after)
-{
-    uint32_t i = recent_events_index(&tracker->history, after);
-    if (i == tracker->history.n)
-        return NULL;
-    return recent_events_at(&tracker->history, i);
-}
-
 bool alert_event_matches(const struct alert_event *event, const char *service)
 {
     if (service[0] == '\0')
         return true;
     char folded[SERVICE_NAME_MAX + 1];
     return event->service != NULL && strcmp(label_fold(event->service, folded), service) == 0;
-}
-
-void alert_history_restore(struct alert_tracker *tracker, const struct alert_event *saved)
-{
-    if (tracker->has_new_events || saved->number <= tracker->history.last)
-        return;
-    struct alert_record *r = alert_record_new(saved, saved->spec);
-    recent_events_append(&tracker->history, r);
-    alert_record_unref(r);
-}
-
-uint64_t alert_history_tail(const struct alert_tracker *tracker, uint32_t count)
-{
-    if (count >= tracker->history.n)
-        return 0;
-    return recent_events_at(&tracker->history, tracker->history.n - count - 1)->number;
 }
 
 /* ── crash loops ──
@@ -135,24 +111,24 @@ static struct alert *record_event(struct alert_tracker *tracker, struct alert *a
     struct alert_event *event = &update->event;
     bool is_failure = alert_kind_is_failure(event->kind);
 
-    if (!update->skips_history) { /* Numbers must increase, also between changes of the registry. */
-        event->number = MAX(event->number, tracker->history.last + 1);
+    if (is_raised(alert) || (alert != NULL && !is_failure))
+        event->since_us = alert->began_us;
+    else if (!is_failure || event->since_us >= event->wall_us)
+        event->since_us = 0;
+
+    struct alert_record *r;
+    if (update->skips_history) {
+        r = alert_record_new(event, update->spec);
+    } else {
         if (alert != NULL)
             event->number = MAX(event->number, alert->newest->event.number + 1);
-    }
-    if (!is_failure && alert != NULL)
-        event->since_us = alert->began_us;
-
-    struct alert_record *r = alert_record_new(event, update->spec);
-    if (!update->skips_history) {
-        recent_events_append(&tracker->history, r);
-        tracker->has_new_events = true;
+        r = alert_history_add(tracker, event, update->spec);
     }
 
     if (alert == NULL)
         return alerts_add(&tracker->alerts, r);
     if (is_failure && !alert_is_active(alert)) { /* A resolved alert is raised again. */
-        alert->began_us = event->wall_us;
+        alert->began_us = alert_event_onset(event);
         alert->severity = event->severity;
     }
     alerts_update(&tracker->alerts, alert, r);
@@ -261,6 +237,7 @@ void alert_tracker_condition(struct alert_tracker *tracker, const struct conditi
     if (c->reason != NULL) {
         update.event.kind = ALERT_DEGRADED;
         update.event.severity = c->severity;
+        update.event.since_us = c->age_ms < wall_us / 1000 ? wall_us - c->age_ms * 1000 : 0;
     } else if (c->is_removed) {
         update.event.kind = ALERT_REMOVED;
     }
@@ -310,6 +287,8 @@ struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct 
                                     enum alert_severity severity)
 {
     struct alert *alert = alerts_find(&tracker->alerts, saved->service, saved->subject);
+    if (is_raised(alert)) /* The previous sender may have learnt of the failure later. */
+        began_us = MIN(began_us, alert->began_us);
     if (alert == NULL) {
         alert = add_saved_alert(tracker, saved, severity);
     } else if (saved->service != NULL && saved->number > alert->newest->event.number) {
@@ -416,7 +395,7 @@ static void recall_details(struct alert_table *table, struct alert *alert, const
     event.number = MAX(event.number, alert->newest->event.number);
     if (!alert_is_active(alert) || event.kind != alert->newest->event.kind)
         return;
-    alert->began_us = MIN(alert->began_us, event.wall_us);
+    alert->began_us = MIN(alert->began_us, alert_event_onset(&event));
     alerts_update(table, alert, alert_record_new(&event, spec));
 }
 
@@ -467,9 +446,12 @@ void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us)
 {
     for (uint32_t i = tracker->history.n; i > 0; i--) {
         const struct alert_event *event = recent_events_at(&tracker->history, i - 1);
-        if (event->service != NULL)
+        if (event->service != NULL && !alert_kind_is_notice(event->kind))
             recall_alert(tracker, event, wall_us);
     }
+    tracker->is_recalled = true;
+    if (tracker->history.began_us == 0)
+        tracker->history.began_us = wall_us;
     LIST_FOR_EACH (struct alert, alert, &tracker->alerts.unverified, unverified)
         host_alert_merge(tracker, alert, &(struct alert_update){.event.wall_us = wall_us, .skips_history = true});
     recall_host_alerts(tracker, wall_us);

@@ -1,7 +1,7 @@
 /* Derives alert events from registry changes: an instance fails or recovers, a service has no healthy instance, or the
- * server itself is degraded. Recent events are kept as history for `rollcall events`.
+ * server itself is degraded. The history for `rollcall events` has them, and all other changes as notices.
  *
- * A failure raises an alert (control/alerts/alerts.h), and the event that resolves the alert carries its start time.
+ * A failure raises an alert (control/alerts/alerts.h). Both its events carry the time at which the failure began.
  * Deregistering, draining and restarting are not failures. Control thread only; performs no I/O and reads no clock. */
 #ifndef CONTROL_ALERTS_ALERT_EVENT_H
 #define CONTROL_ALERTS_ALERT_EVENT_H
@@ -27,8 +27,16 @@ enum alert_kind {
     ALERT_RESTORED,     /* a degraded server component recovered, or a shortage has ended */
     ALERT_CRASHED,      /* an instance was removed because its process crashed */
     ALERT_SHORTAGE,     /* a service has fewer healthy instances than min_instances, or has lost a check tag */
+    /* The remaining kinds are no alerts, and only the history has them; see control/alerts/notice.h. */
+    NOTICE_INSTANCE, /* an instance has changed */
+    NOTICE_OVERRIDE, /* an override, a share or a lasting drain has */
+    NOTICE_PRIVATE,  /* a setting has that only admins may see, such as a token */
 };
 #define ALERT_KINDS (ALERT_SHORTAGE + 1)
+static inline bool alert_kind_is_notice(enum alert_kind k)
+{
+    return k >= ALERT_KINDS;
+}
 const char *alert_kind_name(enum alert_kind k); /* returns the user-visible name, such as "critical" */
 bool alert_kind_is_failure(enum alert_kind k);  /* true if the event raises an alert, false if it resolves one */
 
@@ -53,7 +61,7 @@ struct alert_event {
     /* Increasing event number, below 2^53. All cluster nodes derive the same number from a registry change. */
     uint64_t number;
     uint64_t wall_us;
-    uint64_t since_us; /* start time of the alert that this event resolves; 0 if none or unknown */
+    uint64_t since_us; /* when the failure began that this event reports or resolves; 0 if just now or unknown */
     enum alert_kind kind;
     enum alert_severity severity; /* SEVERITY_INFO for a recovery */
     const char *service;          /* display name, or NULL for an event about the server itself */
@@ -62,6 +70,7 @@ struct alert_event {
     const char *reason;              /* one line, such as check output or a store error; may be "" */
     struct instance_spec *spec;      /* the instance's spec, or NULL if not applicable or no longer known */
     uint32_t n_served, n_registered; /* the service's instance counts after the event */
+    const char *details;             /* the further fields of a notice, or NULL */
 };
 
 static inline bool alert_event_is_about_instance(const struct alert_event *event)
@@ -69,10 +78,18 @@ static inline bool alert_event_is_about_instance(const struct alert_event *event
     return event->service != NULL && event->subject != NULL && strchr(event->subject, ' ') == NULL;
 }
 
-/* Computes the duration of the alert that the event resolves. Returns false if not applicable or unknown. */
+/* Returns when the failure began, which may be long before its alert. */
+static inline uint64_t alert_event_onset(const struct alert_event *event)
+{
+    return event->since_us != 0 && event->since_us < event->wall_us ? event->since_us : event->wall_us;
+}
+
+/* Computes the duration of the failure that the event resolves. Returns false if not applicable or unknown. */
 static inline bool alert_event_duration(const struct alert_event *event, uint64_t *ms)
 {
     *ms = 0;
+    if (alert_kind_is_failure(event->kind))
+        return false;
     if (event->since_us == 0 || event->since_us > event->wall_us) /* the wall clock can step backwards */
         return false;
     *ms = (event->wall_us - event->since_us) / 1000;
@@ -81,7 +98,7 @@ static inline bool alert_event_duration(const struct alert_event *event, uint64_
 
 struct alert_tracker;
 
-/* Creates a tracker with a history of `cap` events (at least one); an event with a large spec counts as several.
+/* Creates a tracker with a history of `cap` events (at least one); a large event counts as several.
  * `hash_key` seeds name hashing. Borrows the registry. */
 struct alert_tracker *alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r);
 void alert_tracker_free(struct alert_tracker *tracker); /* accepts NULL */
@@ -98,7 +115,8 @@ void alert_tracker_resume(struct alert_tracker *tracker, uint64_t wall_us);
 /* Returns the address of the host that the event is about, or NULL. */
 static inline const char *alert_event_host(const struct alert_event *event)
 {
-    return event->service == NULL ? ascii_after_prefix(event->subject, CONDITION_HOST) : NULL;
+    bool is_about_server = event->service == NULL && event->subject != NULL;
+    return is_about_server ? ascii_after_prefix(event->subject, CONDITION_HOST) : NULL;
 }
 
 static inline bool alert_event_is_silent_host(const struct alert_event *event)
@@ -121,21 +139,32 @@ struct condition {
     bool updates_reason;  /* a new `reason` is saved and announced at once, which costs a write */
     bool is_tentative;    /* `reason` keeps an alert raised, such as one from before a restart, but raises none */
     uint64_t excluded;    /* mask of the notifiers through which another node reports the condition */
+    uint64_t age_ms;      /* for how long the fault has lasted when it is first reported; UINT64_MAX if unknown */
     const char *reason;   /* description of the fault, or NULL if the component is healthy */
 };
 /* Raises or resolves the alert for a server component. Reporting the same state again has no effect, but a higher
  * severity is a new event. */
 void alert_tracker_condition(struct alert_tracker *tracker, const struct condition *c, uint64_t wall_us);
 
-/* Returns the oldest event in the history whose number is above `after`, or NULL. The pointer is valid until the next
- * change or condition is reported. */
-const struct alert_event *alert_history_next(const struct alert_tracker *tracker, uint64_t after);
 /* Returns true if the event concerns `service`, a name normalised by label_fold. "" matches all events. */
 bool alert_event_matches(const struct alert_event *event, const char *service);
-/* Appends a saved event to the history; call in ascending order of event number. Does nothing once this process has
- * generated an event. */
-void alert_history_restore(struct alert_tracker *tracker, const struct alert_event *saved);
-/* Returns the `after` argument from which alert_history_next yields only the latest `count` events. */
-uint64_t alert_history_tail(const struct alert_tracker *tracker, uint32_t count);
+
+/* ── The history. Its events are valid until the next change or condition is reported. ── */
+
+/* Returns the oldest event whose number is above `after`, or NULL. */
+const struct alert_event *alert_history_next(const struct alert_tracker *tracker, uint64_t after);
+/* Passes the events to `is_wanted`, newest first, and returns the first one that it accepts, or NULL. */
+typedef bool alert_event_fn(void *arg, const struct alert_event *event);
+const struct alert_event *alert_history_find_back(const struct alert_tracker *tracker, alert_event_fn *is_wanted,
+                                                  void *arg);
+uint64_t alert_history_last(const struct alert_tracker *tracker); /* Returns the highest number so far, or 0. */
+/* Returns the time from which the history has every event. It may have older ones too. */
+uint64_t alert_history_complete_since(const struct alert_tracker *tracker);
+/* Returns when the instance got its present state, or 0 if the history cannot tell. */
+uint64_t alert_history_state_since(const struct alert_tracker *tracker, const struct instance *i);
+/* Returns the notice of a deregistration if that is the latest change of the service's instances, or else NULL. */
+const struct alert_event *alert_history_last_departure(const struct alert_tracker *tracker, const char *service);
+/* Adds a saved event, which takes `len` bytes in a chunk of the store, in place of this process's own copy of it. */
+void alert_history_merge(struct alert_tracker *tracker, const struct alert_event *saved, uint32_t chunk, uint16_t len);
 
 #endif

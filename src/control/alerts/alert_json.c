@@ -11,6 +11,7 @@ void alert_event_write(struct writer *w, const struct alert_event *event)
     writer_text(w, "reason", event->reason);
     writer_number(w, "number", event->number);
     writer_number(w, "time_us", event->wall_us);
+    writer_number(w, "since_us", alert_event_onset(event));
     writer_number(w, "served", event->n_served);
     writer_number(w, "registered", event->n_registered);
     if (alert_event_duration(event, &duration_ms))

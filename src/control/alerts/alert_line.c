@@ -16,12 +16,17 @@ void alert_line_write(const struct alert_event *event, struct buf *out)
 {
     const char *service = event->service != NULL ? event->service : NO_NAME;
     const char *subject = cstr_or_empty(event->subject);
-    buf_printf(out, "%d %d %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu32 " %" PRIu32 " %s %s\t%s\n", (int)event->kind,
+    buf_printf(out, "%d %d %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu32 " %" PRIu32 " %s %s\t%s", (int)event->kind,
                (int)event->severity, event->number, event->wall_us, event->since_us, event->n_served,
                event->n_registered, service, subject, event->reason);
+    if (event->details != NULL) {
+        buf_putc(out, '\t');
+        buf_puts(out, event->details);
+    }
+    buf_putc(out, '\n');
 }
 
-bool alert_line_next(const char **at, const char *end, char out[ALERT_LINE_MAX])
+bool alert_line_next(const char **at, const char *end, char *out, size_t size)
 {
     if (*at == end)
         return false;
@@ -29,7 +34,7 @@ bool alert_line_next(const char **at, const char *end, char out[ALERT_LINE_MAX])
     if (newline == NULL)
         return false;
     size_t len = (size_t)(newline - *at);
-    if (len >= ALERT_LINE_MAX)
+    if (len >= size)
         len = 0;
     cstr_from_bytes(out, *at, len);
     *at = newline + 1;
@@ -38,8 +43,10 @@ bool alert_line_next(const char **at, const char *end, char out[ALERT_LINE_MAX])
 
 static bool has_valid_names(const struct alert_event *event)
 {
-    if (event->service == NULL) /* The subject is a component of the server. */
-        return event->subject != NULL;
+    if (event->kind == NOTICE_INSTANCE && !alert_event_is_about_instance(event))
+        return false;
+    if (event->service == NULL) /* The subject of an alert is then a component of the server. */
+        return (event->subject == NULL) == alert_kind_is_notice(event->kind);
     if (stored_service_name_check(event->service, NULL) != 0)
         return false;
     if (alert_event_is_about_instance(event))
@@ -60,7 +67,7 @@ bool alert_line_parse(char *line, struct alert_event *out)
                &out->number, &out->wall_us, &out->since_us, &out->n_served, &out->n_registered, &numbers_len);
     if (n_numbers != 7 || numbers_len == 0)
         return false;
-    if (kind >= ALERT_KINDS || severity > SEVERITY_CRITICAL)
+    if (kind > NOTICE_PRIVATE || severity > SEVERITY_CRITICAL)
         return false;
 
     char *service = line + numbers_len;
@@ -81,6 +88,13 @@ bool alert_line_parse(char *line, struct alert_event *out)
     if (subject[0] != '\0')
         out->subject = subject;
     out->reason = tab + 1;
+    if (alert_kind_is_notice(out->kind)) {
+        tab = strchr(tab + 1, '\t');
+        if (tab == NULL)
+            return false;
+        *tab = '\0';
+        out->details = tab + 1;
+    }
     return has_valid_names(out);
 }
 

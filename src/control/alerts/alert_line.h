@@ -3,7 +3,9 @@
  *     0 1 3588300000000002 1797715814000000 0 2 3 web a-1 http://:80/: connection refused
  *     │ │ └ number         └ time           │ │ └ registered       └ reason, after a tab
  *     │ └ severity                          │ └ served
- *     └ kind                                └ start time of the resolved alert, or 0
+ *     └ kind                                └ when the failure began, or 0
+ *
+ * A notice adds another tab and its details.
  *
  * In the history, the event of a lost instance follows a line with what the registry no longer knows. It ends with
  * the KEEPER if the client was silent.
@@ -15,13 +17,14 @@
 #include "base/buf.h"
 #include "control/alerts/alert_event.h"
 
-#define ALERT_LINE_MAX 1024
+#define ALERT_LINE_MAX   1024
+#define HISTORY_LINE_MAX 2048 /* also holds a notice */
 
 /* Appends the event as one line, including the newline. */
 void alert_line_write(const struct alert_event *event, struct buf *out);
 /* Copies the first line of [*at, end) to `out`, and advances *at to the next one. An overlong line yields "". Returns
  * false if there is no complete line. */
-bool alert_line_next(const char **at, const char *end, char out[ALERT_LINE_MAX]) MUST_CHECK;
+bool alert_line_next(const char **at, const char *end, char *out, size_t size) MUST_CHECK;
 /* Parses a line (without newline) in place; the strings in `out` point into it. Returns false if it is invalid. */
 bool alert_line_parse(char *line, struct alert_event *out);
 

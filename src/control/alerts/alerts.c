@@ -60,8 +60,8 @@ static size_t spec_text_size(const struct instance_spec *spec)
 struct alert_record *alert_record_new(const struct alert_event *event, struct instance_spec *spec)
 {
     const char *reason = cstr_or_empty(event->reason);
-    struct alert_record *r =
-        xmalloc(sizeof(*r) + text_size(event->service) + text_size(event->subject) + text_size(reason));
+    size_t size = text_size(event->service) + text_size(event->subject) + text_size(reason) + text_size(event->details);
+    struct alert_record *r = xmalloc(sizeof(*r) + size);
     *r = (struct alert_record){.refs = 1, .event = *event, .n_slots = 1};
     if (spec != NULL) {
         r->spec = spec_ref(spec);
@@ -71,6 +71,8 @@ struct alert_record *alert_record_new(const struct alert_event *event, struct in
     r->event.service = put_text(&at, event->service);
     r->event.subject = put_text(&at, event->subject);
     r->event.reason = put_text(&at, reason);
+    if (event->details != NULL)
+        r->event.details = cstr_pack(&at, event->details);
     r->event.spec = event->subject != NULL ? r->spec : NULL; /* An event about a whole service shows no spec. */
     return r;
 }
@@ -261,7 +263,7 @@ struct alert *alerts_add(struct alert_table *table, struct alert_record *r)
     char key[KEY_MAX];
     size_t len = make_key(r->event.service, r->event.subject, key);
     struct alert *alert = xmalloc(sizeof(*alert) + len + 1);
-    *alert = (struct alert){.newest = r, .began_us = r->event.wall_us, .severity = r->event.severity};
+    *alert = (struct alert){.newest = r, .began_us = alert_event_onset(&r->event), .severity = r->event.severity};
 
     alert->share = share_for(table, r, false);
     if (r->event.service != NULL)

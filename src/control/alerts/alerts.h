@@ -26,7 +26,6 @@ struct alert_record {
     struct alert_event event;
     struct instance_spec *spec; /* reference to the spec of the instance that caused the event, or NULL */
     uint32_t n_slots;
-    struct list in_history; /* in its token's share of the event history */
     char strings[];
 };
 
@@ -64,7 +63,7 @@ struct alert {
     struct fair_share *share;      /* of its token and service, or of its token's evictable alerts */
     uint64_t evictable_ms;         /* approximate monotonic time at which it became evictable; 0 until stamped */
     struct alert_record *newest;   /* the latest event: a failure or its recovery */
-    uint64_t began_us;             /* wall time at which the alert was raised, or 0 if unknown */
+    uint64_t began_us;             /* wall time at which the failure began, or 0 if unknown */
     uint64_t change;               /* value of alert_table.n_changes at the last update */
     struct list looping;           /* in alert_table.looping during a crash loop of its instance */
     uint64_t last_crash_us;        /* wall time of the instance's latest crash, or 0 */
@@ -157,13 +156,15 @@ struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct 
                                     enum alert_severity severity);
 /* Rebuilds the alerts of instances and services from the restored history, after a restart. The notifiers' saved state
  * may lack them, and the registry does not tell whether a start allowance is over. The active ones are marked
- * unverified. Also resumes crash loops. Adds no events to the history. */
+ * unverified. Also resumes crash loops. Adds no events to the history, but notices enter it only from now on. */
 void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us);
 /* Returns the latest event of an instance, or of a service if `id` is NULL. Returns NULL if it has no alert. */
 const struct alert_event *alert_latest(const struct alert_tracker *tracker, const char *service, const char *id);
 /* Returns the latest event of an instance if it reports the instance's present state, or else NULL. An earlier crash
  * does not, although its alert may still be active. */
 const struct alert_event *alert_of_state(const struct alert_tracker *tracker, const struct instance *i);
+/* Returns when the instance's present failure began, or 0 if it has none or that is unknown. */
+uint64_t alert_failing_since(const struct alert_tracker *tracker, const struct instance *i);
 /* Returns why a critical or suppressed instance has failed, as its latest change has said, or "". Unlike the state of
  * its checks, that is known on every node. */
 const char *alert_failure_reason(const struct alert_tracker *tracker, const struct instance *i);

@@ -1,8 +1,12 @@
-/* Saves the alert event history in the store's key-value state so that it survives a restart. In a cluster, the leader
- * writes the history and a starting node loads it.
+/* Saves the history in the store's key-value state so that it survives a restart. In a cluster, the leader writes it,
+ * and the other nodes merge what it has written into their own.
  *
- *     history/0000000007     one event per line, oldest first; see control/alerts/alert_line.h
- *     history/0000000008     grows to HISTORY_CHUNK bytes, then a new chunk starts; HISTORY_CHUNKS are retained
+ *     history/0000000007     "since BEGAN DROPPED", and then one event per line; see control/alerts/alert_line.h
+ *     history/0000000009     the newest events, to which further ones are added
+ *     history/0000000010     only the first line
+ *
+ * The first line has the two times of struct recent_events. The store mirrors the history in memory, so a flood of
+ * events displaces no more there than it does in memory.
  *
  * Control thread only; performs no I/O and reads no clock. */
 #ifndef CONTROL_ALERTS_HISTORY_H
@@ -11,32 +15,36 @@
 #include "control/core/core.h"
 #include "control/alerts/alert_event.h"
 
-#define HISTORY_KEY    "history/" /* the prefix of the saved keys */
-#define HISTORY_CHUNK  16384
-#define HISTORY_CHUNKS 32
+#define HISTORY_CHUNK 16384 /* The most bytes in one chunk. */
 
 struct history_callbacks {
     void *arg;
     void (*save)(void *arg, const char *key, const void *value, size_t len); /* stores a value; len 0 deletes it */
 };
 
+struct history_chunk;
+
 struct history {
     struct history_callbacks callbacks;
     struct alert_tracker *tracker;
-    uint32_t chunk;       /* index of the chunk being appended to */
-    uint64_t from, saved; /* the current chunk holds the event numbers in (from, saved] */
-    uint64_t next_ms;     /* earliest monotonic time of the next write */
+    struct history_chunk *chunks; /* those in the store, in ascending order */
+    size_t n_chunks, cap;
+    uint64_t paid_ms; /* Each write moves this monotonic time on. The next one must wait while it is far ahead. */
 };
 
 /* Borrows the tracker and copies the callbacks. */
 void history_init(struct history *h, struct alert_tracker *tracker, const struct history_callbacks *callbacks);
-/* Appends the events of a saved chunk to the tracker's history, and makes it the chunk to which new events are added.
- * Call at startup, in key order. Ignores keys outside history/, empty or older chunks, and invalid lines. */
+void history_fini(struct history *h);
+/* Forgets what the store has. Call it before all chunks are loaded again. */
+void history_reset(struct history *h);
+/* Merges the events of a saved chunk into the tracker's history. An empty value is a deletion. Events that the chunk
+ * has lost count as unsaved. Ignores keys outside history/, and invalid lines. */
 void history_load(struct history *h, const char *key, const void *value, size_t len);
-/* Saves new events, at most once per second; the leader calls this after each event loop iteration. Returns the
- * monotonic time at which to call it again, or UINT64_MAX if all events are saved. */
+bool history_is_saved(const struct history *h);
+/* Saves the changes, after a few writes at most once per second. The leader calls this after each event loop iteration.
+ * Returns the monotonic time at which to call it again, or UINT64_MAX if all is saved. */
 uint64_t history_tick(struct history *h, const struct loop_time *t);
-/* Saves all unsaved events immediately, for shutdown. */
+/* Saves the changes at once, for shutdown. */
 void history_flush(struct history *h);
 
 #endif

@@ -44,6 +44,7 @@ struct alert_update update_for(const struct occasion *o, const char *subject, en
     return (struct alert_update){
         .event = {.number = instance_event_number(o->revision) + (subject == NULL),
                   .wall_us = o->wall_us,
+                  .since_us = o->since_us,
                   .kind = kind,
                   .severity = alert_kind_is_failure(kind) ? SEVERITY_WARNING : SEVERITY_INFO,
                   .service = o->name,
@@ -99,13 +100,19 @@ bool alert_awaits_start(const struct alert_tracker *tracker, const struct instan
     return allowance_of_instance(&tracker->allowances, i) != NULL;
 }
 
+/* Returns true if a failure of the instance raises no alert for now. */
+static bool is_excused(const struct alert_tracker *tracker, const struct instance *i)
+{
+    bool is_still_served = i->verdict.state == STATE_CRITICAL && instance_is_served(i);
+    return is_still_served || alert_awaits_start(tracker, i);
+}
+
 void judge_instance(struct alert_tracker *tracker, const struct occasion *o, const struct instance *i,
                     const char *reason)
 {
     struct alert *alert = alerts_find(&tracker->alerts, o->name, i->spec->id);
     struct alert_update update = update_for(o, i->spec->id, kind_of_state[i->verdict.state]);
-    bool is_still_served = i->verdict.state == STATE_CRITICAL && instance_is_served(i);
-    if (alert_awaits_start(tracker, i) || is_still_served) {
+    if (is_excused(tracker, i)) {
         if (!is_raised(alert))
             return;
         update.event.kind = alert->newest->event.kind;
@@ -117,6 +124,8 @@ void judge_instance(struct alert_tracker *tracker, const struct occasion *o, con
         update.event.reason = "its checks have no result, although its start allowance is over";
     else if (i->verdict.state == STATE_CRITICAL || i->verdict.state == STATE_SUPPRESSED)
         update.event.reason = reason;
+    if (alert_failing_since(tracker, i) != 0)
+        update.event.since_us = alert_failing_since(tracker, i);
     update.spec = i->spec;
     if (!o->is_quiet) /* Otherwise the other instances may not be loaded yet. */
         update.n_expected = MAX(o->service->n_healthy + i->has_passed, 1U);
@@ -509,6 +518,16 @@ static const char *add_emptying_drain(const struct service *s, const char *reaso
     return out;
 }
 
+/* Returns true if the service has no healthy instance, and may yet be found down. */
+static bool is_undecided(const struct alert_tracker *tracker, const struct occasion *o)
+{
+    if (o->service->n_healthy > 0)
+        return false;
+    bool awaits_verdict = allowance_of_name(&tracker->allowances, ALLOWANCE_VERDICT, o->name, "") != NULL;
+    bool awaits_count = allowance_of_name(&tracker->allowances, ALLOWANCE_COUNT, o->name, "") != NULL;
+    return onset_may_be_outage(o->service) || awaits_verdict || awaits_count;
+}
+
 void judge_service(struct alert_tracker *tracker, const struct occasion *o)
 {
     struct alert_group *group = alerts_find_group(&tracker->alerts, o->name);
@@ -524,6 +543,8 @@ void judge_service(struct alert_tracker *tracker, const struct occasion *o)
     char reason[REASON_MAX];
     struct alert *alert = alerts_find(&tracker->alerts, o->name, NULL);
     struct alert_update update = update_for(o, NULL, reach_verdict(tracker, o, alert));
+    update.event.since_us = onset_of_service(tracker, o);
+    onset_follow_service(tracker, o, update.event.kind != ALERT_SERVICE_DOWN && is_undecided(tracker, o));
     group = alerts_find_group(&tracker->alerts, o->name); /* The updates above may have replaced it. */
     if (group != NULL && update.event.kind == ALERT_SERVICE_UP)
         group->has_outlived_losses = true;
@@ -584,6 +605,35 @@ void alert_tracker_note_failure(struct alert_tracker *tracker, const struct inst
         alerts_set_reason(outage, add_emptying_drain(i->service, failure, failure));
 }
 
+/* Returns true if the change of an instance is about to add an event of that instance's alert to the history. */
+static bool causes_alert_event(const struct alert_tracker *tracker, const struct occasion *o,
+                               const struct registry_change *x)
+{
+    const struct alert *alert = alerts_find(&tracker->alerts, o->name, o->spec->id);
+    if (spec_is_from_consul(o->spec))
+        return false;
+    if (x->is_removed)
+        return is_raised(alert) || alert_kind_is_failure(kind_of_removal(x));
+    if (is_excused(tracker, x->instance))
+        return false;
+    if (!is_raised(alert))
+        return alert_kind_is_failure(kind_of_state[x->new_state]);
+    return !alert_is_looping(alert) && alert->newest->event.kind != kind_of_state[x->new_state];
+}
+
+/* Times the change of an instance, and records it ahead of the alerts that it causes. */
+static void follow_instance(struct alert_tracker *tracker, struct occasion *o, const struct registry_change *x)
+{
+    if (!spec_is_from_consul(o->spec))
+        track_allowance(&tracker->allowances, x, o->wall_us);
+    notice_instance(tracker, o, x, causes_alert_event(tracker, o, x));
+
+    const struct onset *onset = onset_find(tracker, o->name, o->spec->id);
+    if (x->is_removed && onset != NULL)
+        o->since_us = onset->since_us;
+    onset_follow_instance(tracker, o, x);
+}
+
 void alert_tracker_change(struct alert_tracker *tracker, const struct registry_change *change, uint64_t wall_us)
 {
     if (change->is_reweighted)
@@ -607,6 +657,8 @@ void alert_tracker_change(struct alert_tracker *tracker, const struct registry_c
         o.failure = failure;
     }
 
+    if (change->instance != NULL)
+        follow_instance(tracker, &o, change);
     if (change->instance != NULL && spec_is_from_consul(o.spec)) {
         /* Consul's own monitoring covers it. It only counts towards the alerts that its service has anyway. */
         if (o.service->policy.min_instances == 0 && alerts_find_group(&tracker->alerts, o.name) == NULL)
@@ -614,7 +666,6 @@ void alert_tracker_change(struct alert_tracker *tracker, const struct registry_c
     } else if (change->instance != NULL) {
         bool is_stopped = change->is_removed || kind_of_state[change->new_state] == ALERT_REMOVED;
         o.has_abandoned_start = is_stopped && is_unhealthy(change->old_state);
-        track_allowance(&tracker->allowances, change, wall_us);
         if (change->is_removed)
             judge_removal(tracker, &o, change);
         else
@@ -645,6 +696,7 @@ static void expire_allowance(struct alert_tracker *tracker, struct allowance *a,
     char reason[REASON_MAX], tag[TAG_MAX + 1];
     const struct instance *i = a->instance;
     struct occasion o = occasion_now(tracker, a->service, wall_us);
+    o.since_us = a->began_us;
     o.is_count_overdue = a->kind == ALLOWANCE_COUNT;
     o.is_verdict_overdue = a->kind == ALLOWANCE_VERDICT;
     o.has_abandoned_start = o.is_verdict_overdue; /* Otherwise the service is down, and this has no effect. */

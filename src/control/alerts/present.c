@@ -168,6 +168,8 @@ struct alert_record *alert_present(const struct alert_tracker *tracker, const st
     const struct service *s = alert_tracker_service(tracker, &event);
     event.n_served = s != NULL ? s->n_chosen : 0;
     event.n_registered = s != NULL ? s->n_registered : 0;
+    if (alert_is_active(alert)) /* The history or another node may have known an earlier time since. */
+        event.since_us = alert->began_us;
 
     if (s != NULL && event.kind == ALERT_SERVICE_DOWN)
         write_outage(s, alert, &text);

@@ -1,17 +1,20 @@
-/* Internal interface between alert_event.c, which records alerts, and judge.c, which decides them. */
+/* Internal interface between the files that decide alerts, record them, and keep the history. */
 #ifndef CONTROL_ALERTS_TRACKER_H
 #define CONTROL_ALERTS_TRACKER_H
 
 #include "control/alerts/alerts.h"
 #include "control/alerts/allowance.h"
+#include "control/alerts/onset.h"
 #include "control/alerts/recent_events.h"
 
 struct alert_tracker {
     const struct registry *registry;
     struct alert_table alerts;
     struct allowances allowances;
+    struct map onsets; /* of struct onset */
     struct recent_events history;
-    bool has_new_events; /* this process has generated an event, in addition to any restored ones */
+    struct buf details; /* scratch space for a notice */
+    bool is_recalled;   /* see alert_tracker_recall */
 };
 
 struct alert_update {
@@ -32,6 +35,7 @@ struct occasion {
     const struct service *service; /* never NULL; without instances if it is not in the registry */
     struct instance_spec *spec;    /* of the instance concerned, or NULL */
     uint64_t revision, wall_us;
+    uint64_t since_us;          /* When the overdue allowance or the removed instance's failure began, or 0. */
     const char *failure;        /* Describes the failure of the instance concerned, or NULL. */
     bool is_quiet;              /* Watchers do not see the change, so it stays out of the history. */
     bool is_automatic_removal;  /* The instance has left without a deregistration. */
@@ -63,7 +67,8 @@ static inline uint32_t count_crashes(const struct alert *alert, uint64_t wall_us
     return alert->n_crashes + 1;
 }
 
-/* A revision has two event numbers: the even one for the instance, and the odd one for its service. */
+/* A revision has two event numbers: the even one for the instance, and the odd one for its service. More would not fit
+ * below 2^53, which programs in JavaScript need. */
 static inline uint64_t instance_event_number(uint64_t revision)
 {
     return 2 * revision;
@@ -74,6 +79,25 @@ static inline uint64_t instance_event_number(uint64_t revision)
 /* Raises, changes or resolves the subject's alert, which is NULL if it has none. Repeating the current state only
  * verifies the alert. Returns the alert, or NULL if there is none, which never happens for a failure. */
 struct alert *update_alert(struct alert_tracker *tracker, struct alert *alert, struct alert_update *update);
+
+/* timeline.c */
+
+/* Returns false until the saved history is loaded. The changes until then only load the registry. */
+static inline bool alert_history_is_loaded(const struct alert_tracker *tracker)
+{
+    return tracker->is_recalled;
+}
+/* Adds the event to the history, unless the leader has already saved it. Sets its number, which the caller has set to
+ * the lowest one of its revision. Returns a new reference to a record of it. */
+struct alert_record *alert_history_add(struct alert_tracker *tracker, struct alert_event *event,
+                                       struct instance_spec *spec);
+
+/* notice.c */
+
+/* Adds a change of an instance to the history, unless an alert event tells all of it (`has_alert`). Call it before the
+ * alerts and the onsets follow the change. */
+void notice_instance(struct alert_tracker *tracker, const struct occasion *o, const struct registry_change *x,
+                     bool has_alert);
 
 /* host_alert.c */
 

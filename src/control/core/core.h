@@ -38,7 +38,7 @@ struct core_callbacks {
     void (*log)(void *arg, const struct effect *change);
     /* Receives every EFFECT_CHANGE as it is applied, including those hidden from watchers. May be NULL. */
     void (*change)(void *arg, const struct registry_change *change);
-    void (*setting)(void *arg, const struct registry_setting *setting); /* The same for EFFECT_SETTING. */
+    void (*setting)(void *arg, const struct setting_change *change); /* The same for EFFECT_SETTING. */
     /* Called before replies are delivered. Returns true if the iteration took so long (for example, the process was
      * stopped) that the cluster replica may be stale. Successful replies then become ERR_UNAVAILABLE. May be NULL. */
     bool (*is_stalled)(void *arg);

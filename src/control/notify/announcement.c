@@ -73,7 +73,7 @@ void announcement_write_failures(const struct notify *n, struct buf *out)
 void announcement_note_failures(const struct announcement *a, struct notify *n, const char *node)
 {
     char line[ALERT_LINE_MAX];
-    for (const char *at = a->text; alert_line_next(&at, a->text + a->len, line);) {
+    for (const char *at = a->text; alert_line_next(&at, a->text + a->len, line, ALERT_LINE_MAX);) {
         if (!ascii_has_prefix(line, FAILURE_WORD))
             continue;
         char *reason = line + strlen(FAILURE_WORD);
@@ -92,7 +92,7 @@ void announcement_note_failures(const struct announcement *a, struct notify *n, 
 /* Returns the next notifier ID from *at, which points into `line`, or NULL at the end. */
 static const char *next_notifier(const struct announcement *a, const char **at, char line[ALERT_LINE_MAX])
 {
-    while (alert_line_next(at, a->text + a->len, line))
+    while (alert_line_next(at, a->text + a->len, line, ALERT_LINE_MAX))
         if (ascii_has_prefix(line, NOTIFIER_WORD))
             return line + strlen(NOTIFIER_WORD);
     return NULL;
@@ -124,7 +124,7 @@ uint64_t announcement_notifiers(const struct announcement *a, const struct notif
 static bool next_alert(const struct announcement *a, const struct notify *n, const char **at, char line[ALERT_LINE_MAX],
                        struct condition *out)
 {
-    while (alert_line_next(at, a->text + a->len, line)) {
+    while (alert_line_next(at, a->text + a->len, line, ALERT_LINE_MAX)) {
         unsigned severity;
         int subject_at = 0;
         bool is_delegated = ascii_has_prefix(line, DELEGATED_WORD);

@@ -219,7 +219,7 @@ static void put_alert(const struct notify_message *m, const struct alert_event *
             put_time(j, "startsAt", MIN(event->since_us, event->wall_us));
         put_time(j, "endsAt", event->wall_us);
     } else {
-        put_time(j, "startsAt", event->wall_us);
+        put_time(j, "startsAt", alert_event_onset(event));
         put_time(j, "endsAt", end_us);
     }
     json_close(j, '}');

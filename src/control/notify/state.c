@@ -167,15 +167,13 @@ static void restore_line(struct notify *n, struct notify_receiver *to, char *lin
     if (sscanf(line, "%" SCNu64 " %n", &flags, &flags_len) != 1)
         return;
     struct alert_event event;
-    if (!alert_line_parse(line + flags_len, &event))
+    if (!alert_line_parse(line + flags_len, &event) || alert_kind_is_notice(event.kind))
         return;
 
     /* write_alert_line has put the severity and the start time of the alert into the event. */
     enum alert_severity severity = event.severity;
     uint64_t began_us = event.since_us;
-    if (alert_kind_is_failure(event.kind))
-        event.since_us = 0;
-    else
+    if (!alert_kind_is_failure(event.kind))
         event.severity = SEVERITY_INFO;
     struct alert *alert = alert_tracker_restore(n->tracker, &event, began_us, severity);
 
@@ -197,7 +195,7 @@ static void restore_value(struct notify *n, struct notify_receiver *to, unsigned
     const char *at = value;
     char line[ALERT_LINE_MAX];
     to->values.n_stored = MAX(to->values.n_stored, index + 1);
-    while (alert_line_next(&at, value + len, line))
+    while (alert_line_next(&at, value + len, line, ALERT_LINE_MAX))
         restore_line(n, to, line);
 }
 

@@ -274,17 +274,19 @@ static void put_reason(struct buf *out, const struct alert_event *event)
     }
 }
 
-/* Appends one line for the event: its time, its subject, what happened and why. A recovery also shows how long the
- * alert lasted, and a failure shows its age once that reaches AGE_MS. */
+/* Appends one line for the event: its time, its subject, what happened and why. The time of a failure is when it
+ * began. A recovery also shows how long it lasted, and a failure shows its age once that reaches AGE_MS. */
 static void put_event(struct buf *out, const struct alert_event *event, uint64_t now_us)
 {
     char time[CLOCK_TEXT_MAX], text[DURATION_TEXT_MAX];
-    buf_printf(out, "%s  ", clock_format(event->wall_us, CLOCK_SHORT, time));
+    bool is_lasting = alert_kind_is_failure(event->kind) && !alert_kind_is_loss(event->kind);
+    uint64_t at_us = is_lasting ? alert_event_onset(event) : event->wall_us;
+    buf_printf(out, "%s  ", clock_format(at_us, CLOCK_SHORT, time));
     put_subject(out, event);
     buf_printf(out, " %s", alert_phrase_of(event)->sentence);
     uint64_t age_ms = 0;
-    if (now_us > event->wall_us)
-        age_ms = (now_us - event->wall_us) / US_PER_MS;
+    if (now_us > at_us)
+        age_ms = (now_us - at_us) / US_PER_MS;
     uint64_t duration_ms;
     if (alert_event_duration(event, &duration_ms))
         buf_printf(out, ", after %s", duration_format_approx(duration_ms, text));

@@ -107,6 +107,8 @@ libregistry_a_SOURCES = \
 	src/model/registry/setting/setting.h \
 	src/model/registry/setting/shared_config.c \
 	src/model/registry/setting/shared_config.h \
+	src/model/registry/setting/summary.c \
+	src/model/registry/setting/summary.h \
 	src/model/registry/setting/table.c \
 	src/model/registry/setting/table.h \
 	src/model/registry/setting/value.c \

@@ -56,7 +56,8 @@ struct registry_change {
 
 /* The pointers are valid until the next step. */
 struct setting_change {
-    const struct registry_setting *setting; /* The new value, or the deletion. */
+    const struct registry_setting *setting;  /* The new value, or the deletion. */
+    const struct registry_setting *previous; /* The value that it replaces, or NULL. */
     const struct actor *actor;
     uint64_t revision;
     bool is_quiet; /* Not reported to watchers, because EFFECT_GAP covers it. */

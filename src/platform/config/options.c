@@ -216,9 +216,8 @@ static const struct option registry_options[] = {
     {"registry", "history", &option_count, AT(registry.history), .value = "10000", .min = 16, .max = 1000000,
      .is_fixed = true,
      .help = "Number of recent registry changes retained so that clients can resume the WATCH command from an earlier "
-             "revision. Up to 4096 older changes are retained too, in equal parts for each token. A client that has "
-             "missed any other change receives a full snapshot first. A change takes about 200 bytes, and at most "
-             "about 1 KiB."},
+             "revision. A client that has missed an older change receives a full snapshot first. A change takes about "
+             "200 bytes, and at most about 1 KiB."},
     {"registry", "clients", &option_count, AT(registry.clients), .value = "30000", .min = 1, .max = 1000000,
      .help = "Maximum number of rollcall protocol connections, plus one eighth for new clients. At the limit, the "
              "server closes unauthenticated connections first, then those of the token that has the most."},

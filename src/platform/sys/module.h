@@ -69,8 +69,9 @@ struct lifecycle {
 
 /* The cluster module owns this state. Other modules read it through a const pointer. */
 struct cluster_role {
-    bool is_joining; /* This node has not loaded the registry yet. Always false on a standalone server. */
-    bool is_leader;  /* Always true on a standalone server. */
+    bool is_joining;    /* This node has not loaded the registry yet. Always false on a standalone server. */
+    bool is_leader;     /* Always true on a standalone server. */
+    bool is_near_quota; /* An etcd member will soon reject writes for lack of space. */
 };
 
 /* What a module can ask of the daemon. */
@@ -128,8 +129,8 @@ struct module {
     void (*reloaded)(void *self, const struct module_settings *settings);
 
     void (*on_event)(void *self, enum module_event event);
-    void (*on_change)(void *self, const struct registry_change *change);    /* receives every change, unfiltered */
-    void (*on_setting)(void *self, const struct registry_setting *setting); /* the same for settings */
+    void (*on_change)(void *self, const struct registry_change *change); /* receives every change, unfiltered */
+    void (*on_setting)(void *self, const struct setting_change *change); /* the same for settings */
     /* Receives the token set at the start, and if a token may have ended. That stays valid until this returns. */
     void (*on_tokens)(void *self, const struct access_tokens *tokens);
     /* Calls `visit` for each connection of a client, but not for those of other nodes. */

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "control/alerts/alerts.h"
 #include "base/array.h"
 #include "base/must.h"
 #include "base/xalloc.h"
@@ -11,6 +12,7 @@
 #include "api/http/cache.h"
 #include "api/http/consul/ids.h"
 #include "nameserver/publish/publish.h"
+#include "tests/lib/c/any_period.h"
 
 #define REQUEST_ID 1
 
@@ -74,6 +76,7 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
     w->health = health_new(16, 1, w->time.now_ms);
     w->changelog = changelog_new(8, registry_revision(w->registry));
     w->alert_events = alert_tracker_new(8, 1, w->registry);
+    alert_tracker_recall(w->alert_events, w->time.wall_us);
     list_init(&w->querylog.readers);
     struct core_deps deps = {.registry = w->registry,
                              .publisher = w->publisher,
@@ -91,6 +94,7 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
                                      .alert_events = w->alert_events,
                                      .querylog = &w->querylog,
                                      .time = &w->time,
+                                     .parse_period = parse_any_period,
                                      .tokens = w->tokens,
                                      .version = "1.0.0",
                                      .datacenter = "dc1",

@@ -4,10 +4,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "control/alerts/notice.h"
+#include "control/alerts/alerts.h"
 #include "base/must.h"
 #include "api/resp/listing.h"
 #include "control/alerts/host_reports.h"
 #include "nameserver/publish/publish.h"
+#include "tests/lib/c/any_period.h"
 
 #define STEP_MS        100
 #define LINE_MAX_BYTES 65536
@@ -48,10 +51,11 @@ static void on_change(void *arg, const struct registry_change *change)
     alert_tracker_change(w->alert_events, change, w->time.wall_us);
 }
 
-static void on_setting(void *arg, const struct registry_setting *setting)
+static void on_setting(void *arg, const struct setting_change *change)
 {
     struct protocol_fixture *w = arg;
-    notify_apply_setting(w->notify, setting, &w->time);
+    notice_setting(w->alert_events, change, w->time.wall_us);
+    notify_apply_setting(w->notify, change->setting, &w->time);
 }
 
 static void on_kv_put(void *arg, const char *key, const void *value, size_t len)
@@ -130,6 +134,7 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
     w->host_instances = host_instances_new(w->host_cache, w->publisher, w->registry, 1);
     w->changelog = changelog_new(PROTOCOL_FIXTURE_HISTORY, registry_revision(w->registry));
     w->alert_events = alert_tracker_new(PROTOCOL_FIXTURE_HISTORY, 1, w->registry);
+    alert_tracker_recall(w->alert_events, w->time.wall_us);
     list_init(&w->querylog.readers);
     w->notify = notify_new(&notify_callbacks, w->alert_events, "test");
     w->host_reports = host_reports_new(
@@ -155,6 +160,7 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
                                         .notify = w->notify,
                                         .options = &w->options,
                                         .time = &w->time,
+                                        .parse_period = parse_any_period,
                                         .version = "1.0.0",
                                         .local_client_address = "127.0.0.1",
                                         .collect = collect_registry,

@@ -9,6 +9,7 @@ unit_tests += \
 	tests/unit/base/test_metrics \
 	tests/unit/base/test_nearest \
 	tests/unit/base/test_number \
+	tests/unit/base/test_period \
 	tests/unit/base/test_rcu \
 	tests/unit/base/test_text \
 	tests/unit/base/test_wheel \
@@ -16,6 +17,7 @@ unit_tests += \
 
 tests_unit_base_test_file_LDADD = libbase_io.a $(LDADD)
 tests_unit_base_test_file_LDFLAGS = -Wl,--wrap=fsync
+tests_unit_base_test_period_LDADD = libbase_io.a $(LDADD)
 tests_unit_base_test_rcu_SOURCES = tests/unit/base/test_rcu.c $(heap) $(dns_fixture)
 tests_unit_base_test_rcu_LDFLAGS = $(WRAP_HEAP)
 tests_unit_base_test_text_LDADD = libbase_io.a $(LDADD)

@@ -120,9 +120,9 @@ static void on_event(void *self, enum module_event event)
         check_certificates(s);
 }
 
-static void on_setting(void *self, const struct registry_setting *setting)
+static void on_setting(void *self, const struct setting_change *change)
 {
-    httpd_setting_changed(((struct http_state *)self)->httpd, setting);
+    httpd_setting_changed(((struct http_state *)self)->httpd, change->setting);
 }
 
 static void on_tokens(void *self, const struct access_tokens *tokens)

@@ -1,4 +1,4 @@
-/* GET /v1/history: returns recent alerts and recoveries, like the EVENTS command in rollcall-protocol(7). Omits
+/* GET /v1/history: returns recent events, like the commands EVENTS and AUDIT in rollcall-protocol(7). Omits
  * services that the token may not read. GET /v1/queries: reads the query log, like QUERIES. */
 
 #include "api/http/native/native.h"
@@ -7,15 +7,18 @@
 #include "base/text/number.h"
 #include "nameserver/querylog/querylog.h"
 
-#define COUNT_DEFAULT 100 /* events returned if the request has no ?count */
+#define COUNT_DEFAULT 100 /* events returned if the request has neither ?count nor ?since */
 
-/* GET /v1/history: responds with the latest ?count alerts and recoveries that the client may read, oldest first. */
+/* GET /v1/history: responds with the latest ?count alerts and recoveries that the client may read, oldest first.
+ * ?audit adds all other changes, and ?since and ?until select a period. */
 enum http_outcome api_history(struct http_call *call)
 {
     const struct render_context context = api_context(call);
     const char *service = http_param(call, "service");
     const char *count_text = http_param(call, "count");
-    uint64_t count = COUNT_DEFAULT;
+    const char *audit = http_param(call, "audit");
+    const char *since = http_param(call, "since");
+    uint64_t count = since != NULL ? UINT64_MAX : COUNT_DEFAULT;
     struct event_cursor events;
     struct json j;
     struct err e;
@@ -32,14 +35,18 @@ enum http_outcome api_history(struct http_call *call)
             return http_fail(call, 400, "invalid count: expected a number");
         count = number_at_start(count_text);
     }
+    if (!cstr_is_empty(audit))
+        return http_fail(call, 400, "the audit parameter takes no value");
+    event_cursor_init(&events, service, audit != NULL);
+    if (call->server->parse_period(since, http_param(call, "until"), context.time->wall_us, &events.period, &e) != 0)
+        return http_fail(call, 400, "%s", e.text);
 
     api_begin(call, &j);
     struct writer w = writer_json(&j);
-    event_cursor_init(&events, service, false);
     event_cursor_seek_latest(&events, &context, count);
     writer_open_array(&w, NULL);
     while (event_cursor_next(&events, &context))
-        event_cursor_write(&events, &w);
+        event_cursor_write(&events, &context, &w);
     writer_close_array(&w);
     return HTTP_RESPONDED;
 }

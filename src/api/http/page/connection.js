@@ -11,7 +11,6 @@ import {due_at, load_scheduled, outdate, restart_loading} from "./resources.js"
 
 const POLL_MS = {connecting: 0, live: 2000, lost: 1000, refused: 60000}
 const POLL_SOON_MS = 400
-const CHANGES_KEPT = 1000 // more than are shown, so that the view of a service can list its own
 
 let requests = new AbortController() // of the poll and the stream
 let has_stream = false
@@ -38,22 +37,15 @@ function apply(type, change) {
 
 /** @param {AbortSignal} signal */
 async function stream(signal) {
-  /** @type {Change[]} */
-  const changes = []
-  const from = listing.revision
   has_stream = true
-  await follow(from, CHANGES_KEPT, signal, (/** @type {string} */ type, /** @type {Change} */ change) => {
-    if (type === "live") Object.assign(model, {is_streaming: true, changes})
-    if (type === "change" || type === "override") {
-      if (changes.push(change) > CHANGES_KEPT) changes.shift()
-      if (change.revision > from) apply(type, change)
-    }
+  await follow(listing.revision, signal, (/** @type {string} */ type, /** @type {Change} */ change) => {
+    if (type === "live") model.is_streaming = true
+    if (type === "change" || type === "override") apply(type, change)
     draw_soon()
   }).catch(() => {}) // the next poll finds the cause
   if (signal.aborted) return
   has_stream = false
   if (model.is_streaming) return reconnect(POLL_SOON_MS) // the server also ends a stream whose rights have changed
-  model.changes = []
   listing.fresh_until = 0
   draw_soon()
 }
@@ -105,7 +97,6 @@ function fail(error) {
   if (error.status !== 403) return
   set_server(null)
   set_services([])
-  model.changes = []
 }
 
 let timer = 0

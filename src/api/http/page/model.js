@@ -8,7 +8,7 @@ const DRAW_PAUSE_MS = 50 // changes that arrive in quick succession are drawn to
 
 /** @type {Model} */
 export const model = {connection: "connecting", failure: "", is_streaming: false, confirmed_at: 0, server: null,
-  services: new Map(), alerts: new Map(), changes: [], view: "overview", selected: null}
+  services: new Map(), alerts: new Map(), view: "overview", selected: null}
 
 // Draws all views. Call it after the user's input, which the next key press may depend on.
 export let draw = () => {}

@@ -55,11 +55,11 @@ export async function request(path, options = {}) {
   return {data: JSON.parse(text), size: text.length, revision: Number(response.headers.get("X-Rollcall-Revision"))}
 }
 
-// Calls on(type, data) for the `last` events up to revision `from` and for every later event, until the stream ends or
+// Calls on(type, data) for every event after revision `from`, until the stream ends or
 // is reset. Uses fetch because EventSource cannot send an Authorization header.
-export function follow(from, last, signal, on) {
+export function follow(from, signal, on) {
   let rest = ""
-  return receive(`/v1/events?from=${from}&last=${last}`, {signal, silence_ms: STREAM_SILENCE_MS}, (part) => {
+  return receive(`/v1/events?from=${from}`, {signal, silence_ms: STREAM_SILENCE_MS}, (part) => {
     const events = (rest + part).split("\n\n")
     rest = events.pop()
     for (const event of events) {

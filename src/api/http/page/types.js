@@ -69,7 +69,6 @@
  * @property {Server | null} server null while there is no data
  * @property {Map<string, Service>} services by folded name
  * @property {Map<string, Alert[]>} alerts by folded service name, the critical ones first; the server's own have ""
- * @property {Change[]} changes oldest first
  * @property {"overview" | "service" | "hosts"} view
  * @property {string | null} selected the service of the view, as the URL spells it
  */

@@ -22,6 +22,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/io/period.h"
 #include "base/xalloc.h"
 #include "model/registry/host.h"
 #include "platform/net/sockopt.h"
@@ -263,6 +264,7 @@ struct protocol_server *protocol_server_new(const struct protocol_module_deps *d
         .suspicions = core_suspicions(deps->core),
         .changelog = parts->changelog,
         .time = deps->time,
+        .parse_period = period_parse,
         .version = PACKAGE_VERSION,
         .local_client_address = deps->local_client_address,
         .collect = deps->daemon.collect,

@@ -8,7 +8,7 @@
 
 #include "model/access/access.h"
 #include "base/log.h"
-#include "model/registry/setting/value.h"
+#include "model/registry/setting/summary.h"
 
 /* Writes the reason for a flap suppression to `out`, with its count and the check's message, and returns `out`. */
 static const char *suppression_reason(const struct registry_change *x, char out[CHECKS_REASON_MAX])
@@ -147,7 +147,16 @@ static void log_setting(const struct setting_change *change)
         return;
     }
     const struct actor by = actor_or_empty(change->actor);
-    log_event(LOG_LEVEL_INFO, setting_event_name(change->setting), "name", change->setting->key, ACTOR_LOG(by), NULL);
+    const char *name = change->setting->key;
+    struct setting_summary summary;
+    setting_summarize(change, &summary);
+    if (summary.version != 0)
+        log_event(LOG_LEVEL_INFO, summary.event, "name", name, ACTOR_LOG(by), "version", LOG_NUM(summary.version),
+                  "sections", summary.sections, NULL);
+    else if (summary.rights[0] != '\0')
+        log_event(LOG_LEVEL_INFO, summary.event, "name", name, ACTOR_LOG(by), "rights", summary.rights, NULL);
+    else
+        log_event(LOG_LEVEL_INFO, summary.event, "name", name, ACTOR_LOG(by), NULL);
 }
 
 /* Returns true if the change of a service or an instance is logged above debug level. */

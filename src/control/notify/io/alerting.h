@@ -15,13 +15,6 @@ static inline bool alerting_is_clustered(const struct alerting *n)
     return n->deps.nodes != NULL;
 }
 
-/* Returns 0 if the history is empty. */
-static inline uint64_t alerting_newest_event(const struct alerting *n)
-{
-    const struct alert_event *newest = alert_history_next(n->tracker, alert_history_tail(n->tracker, 1));
-    return newest != NULL ? newest->number : 0;
-}
-
 /* ── saved_state.c ── */
 
 /* What alerting_restore loads besides the silences. */

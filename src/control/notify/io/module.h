@@ -58,12 +58,12 @@ struct alerting {
     uint64_t check_ms;             /* earliest time of the next self-check */
     uint64_t certificate_check_ms; /* time of the next certificate check */
     uint64_t history_ms;           /* time at which the history must be saved again */
-    uint64_t seen;                 /* number of the newest alert event that was announced to watchers */
-    uint64_t logged;               /* number of the newest alert event that log_outages has considered */
+    uint64_t seen;                 /* number of the newest event that was announced to watchers */
+    uint64_t logged;               /* number of the newest event that log_outages has considered */
 };
 
-/* Applies a silence, a host's report or a node's announcement as it is in the store, where an empty value is a
- * deletion. Ignores the keys of other values. */
+/* Applies a silence, a host's report, a node's announcement or a part of the history as it is in the store, where an
+ * empty value is a deletion. Ignores the keys of other values. */
 void alerting_load_value(struct alerting *n, const char *key, const void *value, size_t len);
 /* See senders_notifiers_of. Only in a cluster. */
 uint64_t alerting_notifiers_of(const struct alerting *n, const char *node);

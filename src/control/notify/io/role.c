@@ -29,11 +29,10 @@ void alerting_update_role(struct alerting *n)
     const struct restore_scope scope = {.has_history = becomes_leader || !n->has_begun,
                                         .notifiers = sending & ~was_sending};
     bool has_new_clock = n->skew_ms != n->deps.time->skew_ms; /* Silences may have ended too early. */
-    uint64_t newest = alerting_newest_event(n);
     if (scope.has_history || scope.notifiers != 0 || has_new_clock)
         alerting_restore(n, scope);
-    if (alerting_newest_event(n) != newest) /* The process that saved these events has logged them. */
-        n->logged = alerting_newest_event(n);
+    if (!n->has_begun) /* The process that saved these events has logged them. */
+        n->logged = alert_history_last(n->tracker);
 
     if (!n->has_begun)
         alert_tracker_recall(n->tracker, n->deps.time->wall_us);

@@ -22,7 +22,7 @@ _Static_assert(HISTORY_CHUNK <= NOTIFY_VALUE_MAX && SAVED_VALUE_MAX <= KV_VALUE_
 
 static bool is_alert_state(const char *key)
 {
-    return ascii_has_prefix(key, HISTORY_KEY) || ascii_has_prefix(key, NOTIFY_STATE_KEY);
+    return kv_is_history(key) || ascii_has_prefix(key, NOTIFY_STATE_KEY);
 }
 
 void alerting_save(void *arg, const char *key, const void *value, size_t len)
@@ -89,9 +89,22 @@ static void load_host_report(struct alerting *n, const char *key, const char *va
     host_reports_load(n->host_reports, key + strlen(HOST_REPORT_KEY), value + skipped, len - skipped);
 }
 
+/* Follows the history that the leader writes. The leader itself only has to learn that the store has lost a chunk. */
+static void follow_history(struct alerting *n, const char *key, const char *value, size_t len)
+{
+    if (!n->has_begun)
+        return;
+    if (len == 0)
+        history_load(&n->history, key, "", 0);
+    else if (!n->is_leader && has_known_version(value, len))
+        history_load(&n->history, key, value + VERSION_LINE_LEN, len - VERSION_LINE_LEN);
+}
+
 void alerting_load_value(struct alerting *n, const char *key, const void *value, size_t len)
 {
-    if (ascii_has_prefix(key, NOTIFY_SILENCE_KEY))
+    if (kv_is_history(key))
+        follow_history(n, key, value, len);
+    else if (ascii_has_prefix(key, NOTIFY_SILENCE_KEY))
         load_silence(n, key, value, len);
     else if (ascii_has_prefix(key, HOST_REPORT_KEY))
         load_host_report(n, key, value, len);
@@ -140,6 +153,8 @@ static void apply_state(struct alerting *n, const struct kv *all, struct restore
         sorted[count++] = entry;
     qsort(sorted, count, sizeof(*sorted), by_key);
     n->has_unknown_state = false;
+    if (scope.has_history)
+        history_reset(&n->history);
     for (size_t i = 0; i < count; i++) {
         const struct kv_entry *entry = sorted[i];
         if (ascii_has_prefix(entry->key, NOTIFY_SILENCE_KEY))

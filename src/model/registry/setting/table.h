@@ -33,8 +33,8 @@ struct setting_table {
     uint32_t n_entries[N_SETTING_KINDS];
     struct map secrets;   /* The present and earlier secrets of all tokens; see token_index. */
     struct map in_flight; /* Each struct setting_write that the store has, by ticket. */
-    struct registry_setting
-        *dead; /* What this step has deleted. Its effect points to the key, so the next step frees it. */
+    /* The deletion of this step, and the value that it has replaced. The effect points to them until the next step. */
+    struct registry_setting *dead, *replaced;
 };
 
 /* Frees all entries, which must have no writes. Accepts a table that is zeroed. */

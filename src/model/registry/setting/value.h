@@ -29,8 +29,8 @@ uint64_t setting_version_floor(const struct registry_setting *s);
 /* Returns the name of the event that a valid setting or its deletion is, for the log and the audit trail. */
 const char *setting_event_name(const struct registry_setting *s);
 
-/* Returns whether the setting's value may hold secrets. Watchers do not see its changes. The log and the audit trail
- * show only the event and the key, and the audit trail only to admins. */
+/* Returns whether the setting's value may hold secrets. Watchers do not see its changes. The log and the history show
+ * only a summary, and the history only to admins. */
 static inline bool setting_is_private(const struct registry_setting *s)
 {
     return s->kind != SETTING_OVERRIDE;

@@ -39,7 +39,7 @@ def test_every_instance_is_explained(server):
                                     "  d is excluded, starting for T: its checks have not passed yet",
                                     "  a is served, passing for T: nothing checks it"]
     register(s, "my_web", "a", "TAG", "v2")
-    assert explain(s, "v2.my_web")[1:] == ["  a is served, passing for at least T: nothing checks it"]
+    assert explain(s, "v2.my_web")[1:] == ["  a is served, passing for T: nothing checks it"]
     assert "no instance with this tag" in explain(s, "v1.my_web")[0]
     register(s, "my_web", "e", "PRIORITY", 1)
     assert "standby" in explain(s, "my_web")[-1]

@@ -76,7 +76,8 @@ def test_attributes_are_described(api):
 def test_rare_members_are_described(api):
     """Some members appear only in states that the requests below do not reach, so this reads the sources."""
     patterns = ("api/render/*.c", "api/http/native/*.c", "api/http/consul/*.c", "api/explain/*.c",
-                "nameserver/querylog/*.c", "control/alerts/alert_json.c", "model/registry/override/show.c")
+                "nameserver/querylog/*.c", "control/alerts/alert_json.c", "control/alerts/notice.c",
+                "model/registry/override/show.c")
     text = "".join(pathlib.Path(path).read_text() for p in patterns for path in glob.glob(source_path("src", p)))
     written = set(re.findall(r'\b(?:writer|json)_(?:text|number|u?int|bool|null|open\w*)\(&?[\w>-]+, "([a-zA-Z]\w*)"',
                              text))
@@ -143,7 +144,8 @@ def read_everything(api):
             "/v1/host-instances/{10.0.0.1}", "/v1/history?service=web&count=50", "/v1/explain/{web}", "/v1/server",
             "/v1/query?name=web.service.local&type=SRV", "/v1/prometheus?portless", "/v1/instances",
             "/v1/prometheus/{web}?port=stats&tag=blue", "/metrics", "/healthz", "/readyz", "/", "/page/{main.js}",
-            "/page/{style.css}", "/page/{icon.svg}", "/v1/openapi.json", "/v1/tags/{web}/{blue}", "/v1/regions/{eu}"):
+            "/page/{style.css}", "/page/{icon.svg}", "/v1/openapi.json", "/v1/tags/{web}/{blue}", "/v1/regions/{eu}",
+            "/v1/history?audit&since=1d&until=0s"):
         assert api.call(f"GET {target}"), target
     endpoints = api.call("POST /v3/discovery:endpoints", {"resource_names": ["web"]})
     assert endpoints["resources"][0]["endpoints"]

@@ -239,56 +239,40 @@ def test_a_phone_is_told_that_the_list_of_services_scrolls(page):
         b.resize(1280, 800)
 
 
-def test_changes_merge_steps_and_are_in_time_order(page):
+def test_changes_are_the_lines_of_events_newest_first(page):
     b = page.page
-    for one in "abc":
-        page.call("REGISTER", "web", "10.0.0.5", 80, "ID", one, "CHECK", "ttl 1h")
-    for one in "abc":
-        page.call("REPORT", "web", one, "PASSING")
-    registered = [f"web {one} registered, passing" for one in "cba"]
-    b.wait(lambda: changes(b) == registered)
-    for line in ("REPORT web a CRITICAL <full>", "REPORT web b CRITICAL slow", "REPORT web b PASSING", "DRAIN web c",
-                 "DEREGISTER web c"):
+    for one in "ab":
+        page.call("REGISTER", "web", "10.0.0.5", 80, "ID", one, "CHECK", "ttl 1h initial=passing")
+    for line in ("REPORT web a CRITICAL <full>", "REPORT web a PASSING", "DRAIN web b", "DEREGISTER web b"):
         page.call(*line.split())
-    expected = ["web c drained, deregistered", "web b critical, recovered after N s ttl 1h: slow",
-                "web a critical ttl 1h: <full>", *registered]
+    expected = ["web b deregistered", "web b passing → draining", "web a passing after N s", "web a critical → passing",
+                "web a critical ttl 1h: <full>", "web a passing → critical ttl 1h: <full>",
+                "web b registered, passing", "web a registered, passing"]
     b.wait(lambda: [re.sub(r"\d+ s", "N s", row) for row in changes(b)] == expected)
+    assert len(page.cli("events").stdout.splitlines()) == len(expected)
 
 
-def test_crash_loop_is_one_row(page):
-    b = page.page
-    for _ in range(6):
-        page.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
-        page.call("DEREGISTER", "web", "a", "CRASHED")
-    b.wait(lambda: [row for row in changes(b) if "in a row" in row] == ["web a crashed 6 times in a row"])
+def test_changes_show_a_silent_client_and_no_change_of_a_grade(server, chromium):
+    s, b = server(options={"registry.lease_default": "4s"}), chromium
+    with socket.create_server(("127.0.0.2", 0)) as listener:
+        s.call("REGISTER", "web", "127.0.0.2", listener.getsockname()[1], "ID", "a", "HOLDER", "h")
+        b.open(f"http://{s.http}/")
+        b.wait(lambda: "web a silent its client has stopped renewing it" in changes(b))
+        assert not [row for row in changes(b) if "still" in row]
 
 
-def test_an_earlier_failure_is_shown_without_the_event_stream(server, chromium):
-    """Later changes have also pushed the failure out of the stream's history."""
-    s, b = server(options={"registry.history": 16}), chromium
-    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "CHECK", "ttl 1h")
-    s.call("REPORT", "web", "a", "PASSING")
-    s.call("REPORT", "web", "a", "CRITICAL", "refused")
-    for port in range(1, 60):
-        s.call("REGISTER", "db", "10.0.0.6", port)
+def test_changes_are_shown_without_the_event_stream(server, chromium):
+    s, b = server(), chromium
+    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
     b.block("*/v1/events*")
     try:
         b.open(f"http://{s.http}/")
-        b.wait(lambda: changes(b) == ["web a critical ttl 1h: refused"])
-        s.call("REGISTER", "db", "10.0.0.6", 120)
-        b.wait(lambda: "db\n60/60" in rows(b) and b.texts("#link") == ["live"])
+        b.wait(lambda: changes(b) == ["web a registered, passing"])
+        s.call("REGISTER", "db", "10.0.0.6", 120, "ID", "b")
+        b.wait(lambda: "db\n1/1" in rows(b) and b.texts("#link") == ["live"])
+        b.wait(lambda: changes(b)[0] == "db b registered, passing")
     finally:
         b.block()
-    b.wait(lambda: len(changes(b)) > 1)
-    assert changes(b)[-1] == "web a critical ttl 1h: refused"
-    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "b", "CHECK", "ttl 1h")
-    s.call("REPORT", "web", "b", "PASSING")
-    s.call("REPORT", "web", "b", "CRITICAL", "slow")
-    b.wait(lambda: changes(b)[:2] == ["web b critical ttl 1h: slow", "web b registered, passing"])
-    for port in range(60, 120):
-        s.call("REGISTER", "db", "10.0.0.6", port)
-        b.wait(lambda last=f"-{port} ": last in changes(b)[0])  # The page keeps up with the short history.
-    assert changes(b)[48:] == ["web b critical ttl 1h: slow", "web a critical ttl 1h: refused"]
 
 
 def test_every_listed_name_resolves(page):

@@ -200,7 +200,7 @@ def test_state_of_an_unknown_version_is_reported_and_left_unchanged(server, firs
     wait_until(lambda: s.call("NOTIFY")[0][3] == 1, what="the delivery is recorded")
     s.stop()
     saved = saved_state(s)
-    assert sorted(saved) == ["all/notify/ops/00", "history/0000000000"]
+    assert sorted(saved) == ["all/notify/ops/00", "history/0000000000", "history/0000000001"]
     assert all(value.startswith(b"version 1\n") for value in saved.values())
     unknown = {key: value.replace(b"version 1\n", first_line) for key, value in saved.items()}
     unknown["all/silence/db"] = first_line + b"9999999999999999 without an author"

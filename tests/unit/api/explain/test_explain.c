@@ -16,7 +16,6 @@
 #define TOKENS "shop 0123456789abcdef-shop read=web*\n"
 
 static struct notify_fixture f;
-static struct changelog *changelog;
 static struct access_tokens *tokens;
 static struct access_client client;
 static struct buf reply;
@@ -24,7 +23,7 @@ static struct buf reply;
 static int setup(void **state)
 {
     notify_fixture_init(&f, 1, "");
-    changelog = changelog_new(10, 1);
+    alert_tracker_recall(f.nodes[0].events, notify_now(&f).wall_us);
     const struct access_sources sources = {.path = "tokens", .text = TOKENS, .len = strlen(TOKENS)};
     assert_int_equal(access_tokens_new(&sources, &tokens, NULL), 0);
     access_login(&client, NULL, NULL);
@@ -36,7 +35,6 @@ static int teardown(void **state)
 {
     buf_fini(&reply);
     access_tokens_free(tokens);
-    changelog_free(changelog);
     notify_fixture_fini(&f);
     return 0;
 }
@@ -46,7 +44,6 @@ static int try_explain(const char *name)
     struct loop_time t = notify_now(&f);
     const struct render_context request = {.registry = f.dns.registry,
                                            .publisher = f.dns.publisher,
-                                           .changelog = changelog,
                                            .alerts = f.nodes[0].events,
                                            .client = &client,
                                            .time = &t};
@@ -103,11 +100,11 @@ static void rows_say_whether_an_instance_is_served_and_why(void **state)
     notify_advance(&f, 2000);
     explain("web");
     expect("\"id\":\"a\",\"state\":\"passing\",\"served\":true,\"reason\":\"passing\"");
-    expect("\"a is served, passing for at least 5s: nothing checks it\"");
+    expect("\"a is served, passing for 5s: nothing checks it\"");
     expect("standby, because another instance has a lower priority value\"");
-    expect("\"drained is excluded, draining for at least 5s: the instance drained of web is drained\"");
+    expect("\"drained is excluded, draining for 5s: the instance drained of web is drained\"");
     expect("\"state\":\"critical\",\"served\":false,\"reason\":\"critical\"");
-    expect("\"failed is excluded, critical for at least 2s: ttl 1d\"");
+    expect("\"failed is excluded, critical for 2s: ttl 1d\"");
     expect("\"state\":\"crashed\",\"served\":false,\"since_us\"");
     expect("\"crashed is excluded, crashed 2s ago: its process ended unexpectedly\"");
     expect("[\"4 instances of web, 2 of them included in responses.\"]");
@@ -180,39 +177,25 @@ static void vanished_service_with_a_dot_in_its_name_is_explained(void **state)
     assert_int_equal(try_explain("db.eu"), ERR_NOPERM);
 }
 
-/* Adds a deregistration by the token to the change log, which keeps 10 changes and up to 10 older ones. */
-static void record_deregistration(const char *service, const char *token, uint64_t revision)
+static void register_and_deregister(const char *service, const char *token)
 {
     struct actor by = {.client = "10.0.0.7", .interface = "resp"};
-    struct service s = {.name = service};
-    const struct spec_input in = {.id = "a", .address = "10.0.0.1", .port = "80"};
-    struct instance i = {.service = &s};
-    struct effect x = {.type = EFFECT_CHANGE};
     strcpy(by.token, token);
-    x.u.change = (struct registry_change){
-        .kind = CHANGE_DEREGISTERED, .service = &s, .instance = &i, .actor = &by, .revision = revision};
-    assert_int_equal(spec_new(&in, &spec_default_limits, &x.u.change.old_spec, NULL), 0);
-    changelog_record(changelog, &x, notify_now(&f).wall_us);
-    spec_unref(x.u.change.old_spec);
+    add(service, (struct test_instance){.id = "a", .address = "10.0.0.1"});
+    dns_fixture_event(&f.dns, &(struct event){.type = EVENT_DEREGISTER, .service = service, .id = "a", .actor = &by});
 }
 
 static void deregistration_is_called_the_last_only_if_no_later_change_is_lost(void **state)
 {
-    record_deregistration("db", "app1", 2);
+    register_and_deregister("db", "app1");
     notify_advance(&f, 300000);
-    for (uint64_t revision = 3; revision < 100; revision++)
-        record_deregistration("web", "busy", revision);
     explain("db");
     expect("The last instance of db, a at 10.0.0.1, was deregistered 5m ago by the client at 10.0.0.7 with the token "
            "app1.");
-    record_deregistration("db", "busy", 100);
-    for (uint64_t revision = 101; revision < 200; revision++)
-        record_deregistration("web", "busy", revision);
+    for (int i = 0; i < 200; i++)
+        register_and_deregister("web", "busy");
     explain("db");
     expect("An instance of db, a at 10.0.0.1, was deregistered 5m ago");
-    changelog_reset(changelog, 200);
-    explain("db");
-    expect("[\"No registered instance or static record has this name.\"]");
 }
 
 static void virtual_addresses_are_explained_by_their_names_and_their_service(void **state)

@@ -78,11 +78,11 @@ static void events_lists_failures(void **state)
     f.time.wall_us += 90000000;
     protocol_exchange(&f, "REPORT web a PASSING\n");
     expect("EVENTS WEB COUNT 1\n",
-           "*1\r\n%10\r\n" FIELD("$8\r\nseverity", "$4\r\ninfo") FIELD("$5\r\nevent", "$10\r\nservice_up")
+           "*1\r\n%11\r\n" FIELD("$8\r\nseverity", "$4\r\ninfo") FIELD("$5\r\nevent", "$10\r\nservice_up")
                FIELD("$7\r\nservice", "$3\r\nweb") FIELD("$2\r\nid", "_") FIELD("$6\r\nreason", "$0\r\n")
-                   FIELD("$6\r\nnumber", ":2013") FIELD("$7\r\ntime_us", ":1700000092000000")
-                       FIELD("$6\r\nserved", ":1") FIELD("$10\r\nregistered", ":1")
-                           FIELD("$11\r\nduration_ms", ":92000"));
+                   FIELD("$6\r\nnumber", ":2015") FIELD("$7\r\ntime_us", ":1700000092000000")
+                       FIELD("$8\r\nsince_us", ":1700000000000000") FIELD("$6\r\nserved", ":1")
+                           FIELD("$10\r\nregistered", ":1") FIELD("$11\r\nduration_ms", ":92000"));
     expect("EVENTS COUNT 0\n", "*0\r\n");
     expect_start("EVENTS web FOR 1\n", "-BADARG argument 2 ");
     expect_start("EVENTS COUNT all\n", "-BADARG argument 2 ");

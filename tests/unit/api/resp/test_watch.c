@@ -93,15 +93,15 @@ static void watch_streams_alert_events(void **state)
     (void)protocol_exchange(
         &f, "REGISTER web 10.0.0.5 80 ID a CHECK \"ttl 15s\"\nREPORT web a PASSING\nREPORT web a CRITICAL\n");
     const char *frames = protocol_exchange(&f, "WATCH * EVENTS\n");
-    assert_ptr_equal(strstr(frames, "+OK\r\n*3\r\n$5\r\nevent\r\n:2006\r\n*20\r\n"), frames);
-    assert_non_null(strstr(frames, "$5\r\nevent\r\n:2007\r\n"));
-    assert_non_null(strstr(frames, "*2\r\n$4\r\nlive\r\n:2007\r\n"));
+    assert_ptr_equal(strstr(frames, "+OK\r\n*3\r\n$5\r\nevent\r\n:2007\r\n*22\r\n"), frames);
+    assert_non_null(strstr(frames, "$5\r\nevent\r\n:2008\r\n"));
+    assert_non_null(strstr(frames, "*2\r\n$4\r\nlive\r\n:2008\r\n"));
     expect("REGISTER db 10.0.0.5 80 ID b\n", REPLY("b", "1004"));
     frames = protocol_exchange(&f, "REPORT web a PASSING\n");
     assert_non_null(strstr(frames, "$7\r\npassing\r\n"));
     assert_non_null(strstr(frames, "$10\r\nservice_up\r\n"));
-    expect("WATCH db EVENTS\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:2011\r\n");
-    expect("WATCH * EVENTS FROM 2011\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:2011\r\n");
+    expect("WATCH db EVENTS\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:2012\r\n");
+    expect("WATCH * EVENTS FROM 2012\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:2012\r\n");
     expect("WATCH web CHANGES FROM 1\n", "-BADARG argument 2 (\"CHANGES\") must be EVENTS or AUDIT\r\n");
 }
 
@@ -235,7 +235,7 @@ static void slow_consumer_gets_watch_lost(void **state)
     struct watch *watch;
     uint64_t from = registry_revision(f.registry);
 
-    populate(2 * PROTOCOL_FIXTURE_HISTORY); /* fills the log, including its older changes */
+    populate(PROTOCOL_FIXTURE_HISTORY); /* fills the log */
     watch = watch_new(&f.server, &f.client.access, NULL, &from);
     buf_reset(&f.out);
     assert_int_equal(pump(watch, 1), WATCH_MORE); /* Writes one change. */
@@ -255,8 +255,8 @@ static struct effect change_of(struct service *s, struct instance *i, uint64_t r
         .u.change = {.kind = CHANGE_STATE, .service = s, .instance = i, .new_spec = i->spec, .revision = revision}};
 }
 
-/* Records a change of `service` that `actor` has requested. */
-static void record(struct changelog *c, const char *service, const char *actor, uint64_t revision)
+/* Records a change of `service`. */
+static void record(struct changelog *c, const char *service, uint64_t revision)
 {
     struct spec_input in = {.address = "10.0.0.5", .port = "80"};
     struct instance i = {0};
@@ -264,8 +264,6 @@ static void record(struct changelog *c, const char *service, const char *actor, 
 
     assert_int_equal(spec_new(&in, &spec_default_limits, &i.spec, NULL), 0);
     struct effect x = change_of(&s, &i, revision);
-    const struct actor by = actor_parse(actor);
-    x.u.change.actor = actor != NULL ? &by : NULL;
     changelog_record(c, &x, 1);
     assert_int_equal(i.spec->refs, 1); /* The log must not keep a spec, which can be large. */
     spec_unref(i.spec);
@@ -290,50 +288,24 @@ static void changelog_keeps_newest_changes(void **state)
     assert_false(has_dropped(c, "web", 100));
     assert_true(has_dropped(c, "web", 99));
     for (uint64_t revision = 102; revision <= 120; revision += 2)
-        record(c, "Web", NULL, revision);
-    for (uint64_t after = 0; after < 125; after++) { /* Four new and four older changes remain. */
+        record(c, "Web", revision);
+    for (uint64_t after = 0; after < 125; after++) {
         const struct change *found = changelog_after(c, after);
-        uint64_t expected = after < 106 ? 106 : after / 2 * 2 + 2;
-        assert_int_equal(has_dropped(c, "web", after), after < 104);
+        uint64_t expected = after < 114 ? 114 : after / 2 * 2 + 2;
+        assert_int_equal(has_dropped(c, "web", after), after < 112);
         assert_int_equal(has_dropped(c, "db", after), after < 100);
         if (after >= 120)
             assert_null(found);
         else
             assert_int_equal(found->revision, expected);
     }
-    assert_int_equal(changelog_complete_after(c), 104);
-    assert_int_equal(changelog_before(c, 7), 106);
-    assert_int_equal(changelog_before(c, 8), 0);
+    assert_int_equal(changelog_complete_after(c), 112);
+    assert_int_equal(changelog_before(c, 3), 114);
+    assert_int_equal(changelog_before(c, 4), 0);
     changelog_reset(c, 130);
     assert_null(changelog_after(c, 0));
     assert_false(has_dropped(c, "db", 130));
     assert_true(has_dropped(c, "db", 129));
-    changelog_free(c);
-}
-
-/* A token is one owner, however many services it writes. Without tokens, each service is one. */
-static void busy_writer_drops_only_its_own_changes(void **state)
-{
-    static const char *const services[] = {"a", "b", "c", "d", "e", "f", "g", "h", "i", "j"};
-    struct changelog *c;
-
-    c = changelog_new(16, 0);
-    record(c, "web", "shop 10.0.0.1 resp", 1);
-    record(c, "web", "shop 10.0.0.1 resp", 2);
-    record(c, "db", "anonymous 10.0.0.1 resp", 3);
-    for (uint64_t revision = 4; revision < 1000; revision += 2) {
-        record(c, services[revision / 2 % 10], "busy 10.0.0.1 resp", revision);
-        record(c, "cache", "anonymous 10.0.0.1 resp", revision + 1);
-    }
-    for (uint64_t revision = 1; revision <= 3; revision++)
-        assert_int_equal(changelog_after(c, revision - 1)->revision, revision);
-    assert_false(has_dropped(c, "web", 0) || has_dropped(c, "db", 0));
-    assert_true(has_dropped(c, "a", 900) && has_dropped(c, "cache", 900));
-    uint64_t last_dropped = 980; /* The changes of "a" have the multiples of 20. */
-    while (changelog_after(c, last_dropped - 1)->revision == last_dropped)
-        last_dropped -= 20;
-    assert_true(has_dropped(c, "a", last_dropped - 1));
-    assert_false(has_dropped(c, "a", last_dropped));
     changelog_free(c);
 }
 
@@ -346,7 +318,7 @@ static void every_dropped_change_is_reported(void **state)
     c = changelog_new(16, 0);
     for (unsigned revision = 1; revision <= 2000; revision++) {
         (void)snprintf(service, sizeof(service), "s%u", revision % 700);
-        record(c, service, revision % 3 == 0 ? "busy 10.0.0.1 resp" : NULL, revision);
+        record(c, service, revision);
     }
     for (unsigned revision = 1; revision <= 2000; revision++) {
         bool is_kept = changelog_after(c, revision - 1)->revision == revision;
@@ -372,7 +344,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(snapshot_survives_removal_at_cursor, setup, teardown),
         cmocka_unit_test_setup_teardown(slow_consumer_gets_watch_lost, setup, teardown),
         cmocka_unit_test_setup_teardown(changelog_keeps_newest_changes, setup, teardown),
-        cmocka_unit_test(busy_writer_drops_only_its_own_changes),
         cmocka_unit_test(every_dropped_change_is_reported),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

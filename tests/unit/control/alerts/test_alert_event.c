@@ -32,7 +32,7 @@ static int teardown(void **state)
     return 0;
 }
 
-/* Returns the events since the last call, formatted as "critical web/a (0/1)". The numbers are the served and the
+/* Returns the alerts since the last call, formatted as "critical web/a (0/1)". The numbers are the served and the
  * registered instances. */
 static const char *new_events(void)
 {
@@ -41,11 +41,13 @@ static const char *new_events(void)
     out[0] = '\0';
     for (const struct alert_event *x = alert_history_next(f.nodes[0].events, seen); x != NULL;
          x = alert_history_next(f.nodes[0].events, seen)) {
+        assert_true(x->number > seen);
+        seen = x->number;
+        if (alert_kind_is_notice(x->kind))
+            continue;
         at += snprintf(out + at, sizeof(out) - (size_t)at, "%s%s %s/%s (%u/%u)", at > 0 ? ", " : "",
                        alert_kind_name(x->kind), x->service != NULL ? x->service : "",
                        x->subject != NULL ? x->subject : "", x->n_served, x->n_registered);
-        assert_true(x->number > seen);
-        seen = x->number;
     }
     return out;
 }
@@ -72,7 +74,7 @@ static void expect_after(uint64_t ms, const char *events)
 
 static void skip_events(void)
 {
-    seen = alert_history_tail(tracker(), 0);
+    seen = alert_history_last(tracker());
 }
 
 static bool is_active(const char *service, const char *subject)
@@ -158,7 +160,7 @@ static void set_policy(struct service_policy policy)
 static void copy_history(const struct alert_tracker *from, struct alert_tracker *to)
 {
     for (const struct alert_event *x = alert_history_next(from, 0); x != NULL; x = alert_history_next(from, x->number))
-        alert_history_restore(to, x);
+        alert_history_merge(to, x, 0, 0);
 }
 
 /* Stops the server and returns its saved history. The next process sees only the result of later changes. */
@@ -304,11 +306,12 @@ static void history_is_bounded(void **state)
         c.reason = i % 2 == 0 ? "x" : NULL;
         alert_tracker_condition(n, &c, 5);
     }
-    uint64_t oldest = alert_history_next(n, 0)->number, last = alert_history_next(n, alert_history_tail(n, 1))->number;
-    assert_int_equal(last - oldest, 99);
-    assert_null(alert_history_next(n, last));
-    assert_int_equal(alert_history_tail(n, 1000), 0);
-    assert_int_equal(alert_history_next(n, alert_history_tail(n, 3))->number, last - 2);
+    unsigned n_kept = 0;
+    for (const struct alert_event *x = alert_history_next(n, 0); x != NULL; x = alert_history_next(n, x->number))
+        n_kept++;
+    assert_in_range(n_kept, 80, 100);
+    assert_int_equal(alert_history_next(n, alert_history_last(n) - 1)->number, alert_history_last(n));
+    assert_int_equal(alert_history_complete_since(n), 6);
 }
 
 /* When the alert table is full, a new alert replaces a resolved one. If none is resolved, the new alert is dropped and
@@ -375,7 +378,7 @@ static void alert_that_is_raised_again_has_a_new_start_and_severity(void **state
     c.has_new_cause = true;
     alert_tracker_condition(tracker(), &c, 40);
     assert_string_equal(alert_latest(tracker(), NULL, "store")->reason, "full");
-    assert_int_equal(alert_latest(tracker(), NULL, "store")->since_us, 0);
+    assert_int_equal(alert_latest(tracker(), NULL, "store")->since_us, 30);
     alert_tracker_condition(tracker(), &(struct condition){.subject = "store", .is_removed = true}, 50);
     assert_int_equal(alert_latest(tracker(), NULL, "store")->since_us, 30);
     expect_after(0, "degraded /store (0/0), restored /store (0/0), degraded /store (0/0), degraded /store (0/0), "

@@ -36,8 +36,9 @@ static void write_event(struct notify_fixture *f, const struct alert_event *x)
 {
     buf_printf(&f->log, " %s %s%s%s", alert_kind_name(x->kind), x->service != NULL ? x->service : "",
                x->service != NULL && x->subject != NULL ? "/" : "", x->subject != NULL ? x->subject : "");
-    if (x->since_us != 0)
-        buf_printf(&f->log, " after %llus", (unsigned long long)((x->wall_us - x->since_us) / 1000000));
+    uint64_t duration_ms;
+    if (alert_event_duration(x, &duration_ms))
+        buf_printf(&f->log, " after %llus", (unsigned long long)(duration_ms / 1000));
 }
 
 /* Records the message's ID. Returns true if the notifier's previous message had the same ID. */

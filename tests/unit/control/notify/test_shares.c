@@ -195,7 +195,12 @@ static void large_specs_are_bounded(void **state)
     }
     notify_advance(&f, MINUTE);
     assert_int_equal(table()->by_key.len, ALERTS_MAX / 9);
-    assert_int_equal(alert_history_tail(f.nodes[0].events, 100 / 9), 0);
+    unsigned n_with_spec = 0;
+    const struct alert_tracker *events = f.nodes[0].events;
+    for (const struct alert_event *x = alert_history_next(events, 0); x != NULL;
+         x = alert_history_next(events, x->number))
+        n_with_spec += x->spec != NULL;
+    assert_in_range(n_with_spec, 1, 100 / 9);
     assert_int_equal(db.n_specs, 8);
 }
 

@@ -281,6 +281,7 @@ static void json_matches_exactly(void **state)
         "\"time_us\":1797649230000000,\"severity\":\"warning\",\"repeat\":false,\"test\":false,\"services\":1,"
         "\"counts\":{\"critical\":1},\"events\":[{\"severity\":\"warning\",\"event\":\"critical\",\"service\":\"web\","
         "\"id\":\"web-1\",\"reason\":\"said \\\"no\\\"\\n\",\"number\":96,\"time_us\":1797649201000000,"
+        "\"since_us\":1797649201000000,"
         "\"served\":4,\"registered\":5,\"duration_ms\":null,\"address\":\"10.0.0.5\",\"port\":8080,\"tags\":[\"eu\"],"
         "\"meta\":{\"owner\":\"team \\\"a\\\"\"}}]}");
     spec_unref(d);

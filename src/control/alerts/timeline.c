@@ -1,0 +1,113 @@
+/* Adds events to the history, and answers questions about it. */
+#include <string.h>
+
+#include "base/minmax.h"
+#include "control/alerts/notice.h"
+#include "control/alerts/tracker.h"
+
+/* ── adding ── */
+
+struct alert_record *alert_history_add(struct alert_tracker *tracker, struct alert_event *event,
+                                       struct instance_spec *spec)
+{
+    uint64_t saved_number = recent_events_claim(&tracker->history, event);
+    if (saved_number != 0) {
+        event->number = saved_number;
+        return alert_record_new(event, spec);
+    }
+
+    /* A revision has only two numbers, and timers have none. Further events take the following ones. */
+    event->number = MAX(event->number, tracker->history.last + 1);
+    struct alert_record *r = alert_record_new(event, spec);
+    recent_events_append(&tracker->history, r);
+    recent_events_make_room(&tracker->history);
+    return r;
+}
+
+void alert_history_merge(struct alert_tracker *tracker, const struct alert_event *saved, uint32_t chunk, uint16_t len)
+{
+    const struct saved_origin origin = {.chunk = chunk, .len = len, .is_running = alert_history_is_loaded(tracker)};
+    const struct alert_event *latest = recent_events_merge(&tracker->history, saved, origin);
+    if (latest != NULL)
+        onset_recall(tracker, latest);
+    recent_events_make_room(&tracker->history);
+}
+
+/* ── reading ── */
+
+const struct alert_event *alert_history_next(const struct alert_tracker *tracker, uint64_t after)
+{
+    uint32_t i = recent_events_index(&tracker->history, after);
+    if (i == tracker->history.n)
+        return NULL;
+    return recent_events_at(&tracker->history, i);
+}
+
+const struct alert_event *alert_history_find_back(const struct alert_tracker *tracker, alert_event_fn *is_wanted,
+                                                  void *arg)
+{
+    for (uint32_t end = tracker->history.n; end > 0; end--) {
+        const struct alert_event *event = recent_events_at(&tracker->history, end - 1);
+        if (is_wanted(arg, event))
+            return event;
+    }
+    return NULL;
+}
+
+uint64_t alert_history_last(const struct alert_tracker *tracker)
+{
+    return tracker->history.last;
+}
+
+uint64_t alert_history_complete_since(const struct alert_tracker *tracker)
+{
+    const struct recent_events *recent = &tracker->history;
+    return recent->dropped_us != 0 ? MAX(recent->began_us, recent->dropped_us + 1) : recent->began_us;
+}
+
+/* Returns the name of the state that the event has given its instance, or NULL if it has left the state as it was. An
+ * alert names no state, so it counts as `present` if it fits that. */
+static const char *state_begun_by(const struct alert_event *event, enum instance_state present,
+                                  char out[NOTICE_VALUE_MAX])
+{
+    if (event->kind != NOTICE_INSTANCE)
+        return event->kind == kind_of_state[present] ? instance_state_name(present) : NULL;
+    if (notice_detail(event, "old", out)[0] == '\0')
+        return NULL;
+    return notice_detail(event, "state", out);
+}
+
+uint64_t alert_history_state_since(const struct alert_tracker *tracker, const struct instance *i)
+{
+    const struct recent_events *recent = &tracker->history;
+    uint64_t subject_hash = recent_events_subject_hash(recent, i->service->name, i->spec->id);
+    for (uint32_t end = recent->n; end > 0; end--) {
+        if (recent->entries[end - 1].subject_hash != subject_hash)
+            continue;
+        char text[NOTICE_VALUE_MAX];
+        const struct alert_event *event = recent_events_at(recent, end - 1);
+        const char *state = state_begun_by(event, i->verdict.state, text);
+        if (state == NULL)
+            continue;
+
+        bool may_lack_later = event->wall_us <= recent->dropped_us;
+        if (may_lack_later || strcmp(state, instance_state_name(i->verdict.state)) != 0)
+            return 0;
+        return event->kind == ALERT_CRITICAL ? alert_event_onset(event) : event->wall_us;
+    }
+    return 0;
+}
+
+const struct alert_event *alert_history_last_departure(const struct alert_tracker *tracker, const char *service)
+{
+    const struct recent_events *recent = &tracker->history;
+    uint64_t service_hash = recent_events_service_hash(recent, service);
+    for (uint32_t end = recent->n; end > 0; end--) {
+        if (recent->entries[end - 1].service_hash != service_hash)
+            continue;
+        const struct alert_event *event = recent_events_at(recent, end - 1);
+        if (event->kind == NOTICE_INSTANCE || alert_kind_is_loss(event->kind))
+            return notice_is(event, change_kind_name(CHANGE_DEREGISTERED)) ? event : NULL;
+    }
+    return NULL;
+}
