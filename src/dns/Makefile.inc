@@ -21,6 +21,8 @@ libdns_a_SOURCES = \
 	src/dns/search_suffix.c \
 	src/dns/search_suffix.h \
 	src/dns/srv_weights.h \
+	src/dns/test_spelling.c \
+	src/dns/test_spelling.h \
 	src/dns/upstream.c \
 	src/dns/upstream.h \
 	src/dns/wire.h \

@@ -15,6 +15,7 @@
 #include "base/text/number.h"
 #include "base/xalloc.h"
 #include "dns/name.h"
+#include "dns/test_spelling.h"
 #include "dns/wire.h"
 #include "platform/net/dns_socket.h"
 
@@ -39,14 +40,12 @@ static void pad_query(ldns_pkt *query, const struct dns_name *name, size_t size)
     ldns_pkt_set_edns_data(query, xcheck(ldns_rdf_new_frm_data(LDNS_RDF_TYPE_UNKNOWN, size - len, option)));
 }
 
-/* Encodes a recursive EDNS query with a random ID, which the caller frees. Returns 0, or an error for an invalid
- * name. */
-static int build_query(const struct dns_query *q, struct packet *out, struct err *e)
+/* Encodes a recursive EDNS query with a random ID, which the caller frees. */
+static void build_query(const struct dns_query *q, struct dns_name name, struct packet *out)
 {
-    struct dns_name name;
-    int rc = dns_name_parse(q->name, &name, e);
-    if (rc != 0)
-        return rc;
+    bool may_be_service = q->class == DNS_IN && q->type != DNS_SOA; /* Only domains are asked for their SOA. */
+    if (may_be_service)
+        test_spelling_apply(name.wire, name.len);
     ldns_rdf *owner = xcheck(ldns_dname_new_frm_data(name.len, name.wire));
     ldns_pkt *query = xcheck(ldns_pkt_query_new(owner, q->type, q->class, LDNS_RD));
     ldns_pkt_set_random_id(query); /* Unbound derives the order of records from the ID */
@@ -55,7 +54,15 @@ static int build_query(const struct dns_query *q, struct packet *out, struct err
     if (ldns_pkt2wire(&out->bytes, query, &out->len) != LDNS_STATUS_OK)
         exit_out_of_memory();
     ldns_pkt_free(query);
-    return 0;
+}
+
+/* Gives the question its original spelling. Other names in the response point into it, and appear in reports. */
+static void restore_spelling(const struct packet *query, const struct dns_name *name, uint8_t *response, size_t len)
+{
+    bool has_question = len >= DNS_HEADER_LEN + (size_t)name->len &&
+                        memcmp(response + DNS_HEADER_LEN, query->bytes + DNS_HEADER_LEN, name->len) == 0;
+    if (has_question)
+        memcpy(response + DNS_HEADER_LEN, name->wire, name->len);
 }
 
 static int fail_to_send(struct err *e)
@@ -112,10 +119,14 @@ int dns_query(const struct dns_query *q, struct dns_response *out, struct err *e
     struct packet query;
     struct err cause = {.code = 0}; /* keeps a retried timeout out of `e` */
     uint8_t response[DNS_TCP_MAX];
-    int rc = build_query(q, &query, e);
+    struct dns_name name;
+    int rc = dns_name_parse(q->name, &name, e);
     if (rc != 0)
         return rc;
+    build_query(q, name, &query);
     int n = exchange(q, &query, response, &cause);
+    if (n > 0)
+        restore_spelling(&query, &name, response, (size_t)n);
     free(query.bytes);
     if (n < 0)
         return err_set(e, n, "%s", cause.text);

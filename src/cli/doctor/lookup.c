@@ -8,7 +8,9 @@
 #include <fcntl.h>
 #include <netdb.h>
 #include <poll.h>
+#include <resolv.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
@@ -16,6 +18,8 @@
 
 #include "base/array.h"
 #include "base/io/clock.h"
+#include "base/xalloc.h"
+#include "dns/test_spelling.h"
 
 /* Three samples should fit in the shortest TTL, so that they see at most one change in a cache. */
 #define SAMPLE_MS  250
@@ -30,6 +34,28 @@ bool doctor_should_keep_sampling(const struct doctor *d, unsigned n, uint64_t st
     if (n < SAMPLE_MIN)
         return elapsed_ms < d->cli->client.timeout_ms;
     return n < SAMPLE_MAX && elapsed_ms < SAMPLE_MS;
+}
+
+/* Runs in the child. Returns the name to look up so that the server recognizes a test. The mark belongs at the end of
+ * the full name, so for a short name, the service domain in the search list gets it. */
+static const char *spell_as_test(const struct doctor *d, const char *name)
+{
+    if (strchr(name, '.') != NULL) {
+        char *copy = xstrdup(name);
+        test_spelling_apply((uint8_t *)copy, strlen(copy));
+        return copy;
+    }
+
+    char list[DOCTOR_SEARCH_MAX];
+    doctor_search_list(d, list);
+    char *domain = strcasestr(list, d->domain);
+    if (domain == NULL)
+        return name;
+    for (; domain != NULL; domain = strcasestr(domain + 1, d->domain))
+        test_spelling_apply((uint8_t *)domain, strlen(d->domain));
+    setenv("LOCALDOMAIN", list + strspn(list, " "), true); /* glibc would take a leading space for the root domain. */
+    (void)res_init();                                      /* The parent may have read the list already. */
+    return name;
 }
 
 /* Runs in the child. Resolves the name with getaddrinfo, and writes its addresses (or only the first) to `fd`, one per
@@ -89,6 +115,7 @@ void doctor_resolve(const struct doctor *d, const char *name, bool is_sample, st
     if (pid < 0)
         buf_printf(out, "!%s\n", strerror(errno));
     if (pid == 0) {
+        name = spell_as_test(d, name);
         look_up(name, is_sample, pipe_fds[1]);
         for (unsigned n = 1; is_sample && doctor_should_keep_sampling(d, n, start_ms); n++)
             look_up(name, is_sample, pipe_fds[1]);

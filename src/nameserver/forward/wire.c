@@ -6,6 +6,7 @@
 
 #include "base/minmax.h"
 #include "base/rng.h"
+#include "dns/test_spelling.h"
 
 #define CASE_BIT  0x20 /* Distinguishes the cases of an ASCII letter. */
 #define WORD_BITS 64
@@ -18,7 +19,7 @@
 void forward_query_make(struct forward_query *out, const struct parsed_query *q, const uint8_t *packet, bool is_tcp)
 {
     out->is_tcp = is_tcp;
-    out->is_live = out->is_backup = false;
+    out->is_live = out->is_backup = out->is_test = false;
     out->len = out->end = q->end;
     memcpy(out->bytes + DNS_HEADER_LEN, q->exact, q->name_len);
     size_t type_at = (size_t)q->end - DNS_QUESTION_FIXED;
@@ -76,12 +77,14 @@ bool forward_query_rename(const struct forward_query *q, size_t suffix_len, cons
     memcpy(out->bytes + new_name_end, q->bytes + name_end, tail_len);
     dns_clear_flags(out->bytes, DNS_RD);
     out->is_tcp = q->is_tcp;
+    out->is_test = q->is_test;
     out->is_live = out->is_backup = false;
     out->end = (uint16_t)(new_name_end + DNS_QUESTION_FIXED);
     out->len = (uint16_t)(new_name_end + tail_len);
     return true;
 }
 
+/* Ignores is_test, because a second outstanding query for a name would help to forge its response. */
 bool forward_query_equal(const struct forward_query *a, const struct forward_query *b)
 {
     return a->is_tcp == b->is_tcp && a->len == b->len && memcmp(a->bytes, b->bytes, a->len) == 0;
@@ -97,8 +100,11 @@ static bool is_letter(uint8_t byte)
 void forward_query_mix_case(const struct forward_query *q, uint64_t seed, uint8_t out[FORWARD_QUERY_MAX])
 {
     memcpy(out, q->bytes, q->len);
-    if (seed == 0)
+    if (seed == 0) {
+        if (q->is_test)
+            test_spelling_apply(out + DNS_HEADER_LEN, forward_query_name_len(q));
         return;
+    }
     struct rng rng = {.state = seed};
     uint8_t *name = out + DNS_HEADER_LEN;
     uint64_t bits = 0;

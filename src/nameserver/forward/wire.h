@@ -20,10 +20,11 @@
 #define FORWARD_NO_EDE       (-1)
 
 struct forward_query {
-    uint16_t len, end;                /* `end` is the offset after the question; it is below `len` if an OPT follows. */
-    bool is_tcp;                      /* The client used TCP, so the query is forwarded over TCP. */
-    bool is_live;                     /* Selects the cache entry of a live route. A new query has it clear. */
-    bool is_backup;                   /* With is_live: that entry is only a backup; see forward_keeps_backups. */
+    uint16_t len, end; /* `end` is the offset after the question; it is below `len` if an OPT follows. */
+    bool is_tcp;       /* The client used TCP, so the query is forwarded over TCP. */
+    bool is_live;      /* Selects the cache entry of a live route. A new query has it clear. */
+    bool is_backup;    /* With is_live: that entry is only a backup; see forward_keeps_backups. */
+    bool is_test;      /* The name is sent in the spelling of dns/test_spelling.h, as the client has sent it. */
     uint8_t bytes[FORWARD_QUERY_MAX]; /* The query in wire format, with ID 0. */
 };
 
@@ -55,7 +56,8 @@ void forward_query_add_opt(struct forward_query *q);
 /* Removes the OPT record, if any. */
 void forward_query_remove_opt(struct forward_query *q);
 bool forward_query_equal(const struct forward_query *a, const struct forward_query *b);
-/* Copies the query to `out` and randomises the letter case of its name from `seed`. A seed of 0 keeps lower case. */
+/* Copies the query to `out` and randomises the letter case of its name from `seed`. A seed of 0 keeps lower case,
+ * except for a test. */
 void forward_query_mix_case(const struct forward_query *q, uint64_t seed, uint8_t out[FORWARD_QUERY_MAX]);
 
 /* The letter case of a client's query name, which forward_case_save extracts from the client's packet. */
