@@ -125,6 +125,8 @@ libcli_a_SOURCES = \
 	src/cli/overrides.h \
 	src/cli/packed.c \
 	src/cli/packed.h \
+	src/cli/queries/callers.c \
+	src/cli/queries/callers.h \
 	src/cli/queries/rankings.c \
 	src/cli/queries/rankings.h \
 	src/cli/register/keepalive.c \

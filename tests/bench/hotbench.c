@@ -291,6 +291,19 @@ static double now_ns(void)
     return (double)t.tv_sec * 1e9 + (double)t.tv_nsec;
 }
 
+static void ignore_wake(void *arg)
+{
+}
+
+static uint64_t wall_us(void)
+{
+    return (uint64_t)now_ns() / 1000;
+}
+
+static void ignore_entry(void *arg, const struct query_entry *entry)
+{
+}
+
 static int run(const struct row *row, unsigned n_batches)
 {
     populate(row);
@@ -298,6 +311,7 @@ static int run(const struct row *row, unsigned n_batches)
                       .rq = {.now_ms = fixture.now_ms + DNS_FIXTURE_LAG_MS, .is_tcp = row->is_tcp},
                       .cap = row->is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX,
                       .n = row->is_tcp ? 1 : ANSWER_BATCH};
+    b.rq.callers = caller_feed_new(&(struct caller_feed_hooks){.wall_us = wall_us, .wake = ignore_wake});
     if (row->is_out_of_zone)
         fill_cache(row);
     b.packets = calloc(b.n, b.cap + 64);
@@ -310,6 +324,7 @@ static int run(const struct row *row, unsigned n_batches)
     double ns = 0;
     for (unsigned i = 0; i < n_batches; i++) {
         prepare(&b);
+        query_ring_drain(b.rq.callers->ring, SIZE_MAX, ignore_entry, NULL);
         if (row->is_uncached)
             clear_cache();
         double from = now_ns();
@@ -318,6 +333,7 @@ static int run(const struct row *row, unsigned n_batches)
     }
     printf("%zu %.1f\n", n_batches * b.n, ns / (double)(n_batches * b.n));
     free(b.packets);
+    caller_feed_free(b.rq.callers);
     forward_free(forward);
     dns_fixture_fini(&fixture);
     return EXIT_SUCCESS;

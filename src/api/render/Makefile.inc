@@ -1,6 +1,7 @@
 noinst_LIBRARIES += librender.a
 librender_a_SOURCES = \
 	src/api/render/alerts.c \
+	src/api/render/callers.c \
 	src/api/render/change.c \
 	src/api/render/change_cursor.c \
 	src/api/render/change_cursor.h \

@@ -15,6 +15,7 @@
 
 struct alert;
 struct alert_tracker;
+struct caller_list;
 struct config_virtual;
 struct host_reports;
 struct notify;
@@ -89,6 +90,11 @@ void render_change(struct writer *w, const struct render_context *context, const
 void render_override_change(struct writer *w, const struct change *c);
 /* Writes an instance of a snapshot, as a change of the kind "present". */
 void render_present(struct writer *w, const struct render_context *context, const struct instance *i);
+
+/* ── callers.c ── */
+
+/* Writes the clients that have asked this server for a service, with the names of their hosts. */
+void render_callers(struct writer *w, const struct render_context *context, const struct caller_list *list);
 
 /* ── host.c ── */
 

@@ -102,6 +102,8 @@ static const struct command table[] = {
      "like EVENTS, but also lists all changes, with their authors", command_events},
     {"QUERIES", 2, 5, RIGHT_CUSTOM, 0, "<service>|<domain>|* [TOP] [CURSOR cursor]",
      "reads this server's DNS query log, or its rankings", command_queries},
+    {"CALLERS", 2, 2, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<service>",
+     "lists the clients that have most recently asked this server for a service in DNS", command_callers},
     {"ALERTS", 1, 4, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "[LIST|DISMISS <service>|<pattern> [<id>]]",
      "lists the active alerts; DISMISS ends those of instances that are gone", command_alerts},
     {"SILENCE", 1, 4, RIGHT_CUSTOM, 0, "[<service>|<pattern> <duration> [note]]",

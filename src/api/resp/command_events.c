@@ -90,6 +90,20 @@ enum command_outcome command_queries(struct command_call *call)
     return COMMAND_REPLIED;
 }
 
+/* CALLERS <service>: replies with the clients that have most recently asked this server for the service. */
+enum command_outcome command_callers(struct command_call *call)
+{
+    const struct render_context context = command_context(call);
+    struct caller_list callers;
+    struct resp_backend backend;
+    struct err e;
+
+    if (querylog_callers(call->server->querylog, call->argv[1].text, &callers, &e) != 0)
+        return command_fail_err(call, &e);
+    render_callers(resp_backend_init(&backend, &call->reply), &context, &callers);
+    return COMMAND_REPLIED;
+}
+
 /* ── ALERTS ── */
 
 static enum command_outcome dismiss_alerts(struct command_call *call)

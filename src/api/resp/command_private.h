@@ -29,7 +29,7 @@ enum command_outcome command_start_listing(struct command_call *call, struct lis
 /* command_watch.c */
 command_handler command_watch, command_subscribe, command_unsubscribe, command_psubscribe, command_punsubscribe;
 /* command_events.c */
-command_handler command_events, command_queries, command_alerts, command_silence;
+command_handler command_events, command_queries, command_callers, command_alerts, command_silence;
 /* command_client.c: connection management */
 command_handler command_ping, command_echo, command_auth, command_hello, command_client, command_select, command_reset,
     command_quit;

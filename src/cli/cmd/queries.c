@@ -12,7 +12,9 @@
 #include "base/text/number.h"
 #include "base/xalloc.h"
 #include "cli/cmd/table.h"
+#include "cli/input/service.h"
 #include "cli/json.h"
+#include "cli/queries/callers.h"
 #include "cli/queries/rankings.h"
 #include "client/cmdline/screen.h"
 #include "client/signals.h"
@@ -25,10 +27,11 @@
 #define TOP_ROWS_MAX     100
 #define SOURCE_NAME_SIZE 300
 
-enum { KEY_TOP = 1, KEY_DURATION, KEY_COUNT, KEY_LOCAL };
+enum { KEY_TOP = 1, KEY_CALLERS, KEY_DURATION, KEY_COUNT, KEY_LOCAL };
 
 const struct arg_row queries_options[] = {
     {KEY_TOP, 0, "top", NULL, "rank names, clients and NXDOMAIN names instead of printing each query"},
+    {KEY_CALLERS, 0, "callers", NULL, "list the clients that have most recently asked for the service NAME"},
     {KEY_DURATION, 0, "duration", "DURATION", "stop after this time (default: 10s with --top, otherwise never)"},
     {KEY_COUNT, 'n', "count", "N", "stop after N queries; with --top, print N rows per ranking (default: 10)"},
     {KEY_LOCAL, 0, "local", NULL, "do not include the other nodes of the cluster"},
@@ -50,7 +53,7 @@ struct query_source {
 struct query_view {
     struct cli *cli;
     const char *name;
-    bool is_top, is_local;
+    bool is_top, is_local, wants_callers;
     bool needs_socket; /* The server has refused the user at the default address. */
     uint64_t duration_ms, count, n_printed;
     struct query_source first; /* The server that the user named. The other nodes follow it. */
@@ -369,6 +372,9 @@ static int parse_option(struct query_view *v, int key, const char *value)
     case KEY_TOP:
         v->is_top = true;
         return CLI_OK;
+    case KEY_CALLERS:
+        v->wants_callers = true;
+        return CLI_OK;
     case KEY_LOCAL:
         v->is_local = true;
         return CLI_OK;
@@ -394,6 +400,12 @@ static int parse_options(struct query_view *v, struct args *a)
         int status = parse_option(v, option->key, a->value);
         if (status != CLI_OK)
             return status;
+    }
+    if (v->wants_callers) {
+        if (v->is_top || v->count > 0 || v->duration_ms > 0)
+            return cli_usage(v->cli, "--callers cannot be combined with --top, --count or --duration");
+        if (a->n_operands == 0)
+            return cli_usage(v->cli, "--callers needs the name of a service");
     }
     if (v->is_top && v->count > TOP_ROWS_MAX)
         return cli_usage(v->cli, "invalid --count: a ranking has at most %d rows", TOP_ROWS_MAX);
@@ -425,6 +437,10 @@ int cli_cmd_queries(struct cli *cli, struct args *a)
     int status = parse_options(&v, a);
     if (status != CLI_OK)
         return status;
+    if (v.wants_callers) {
+        status = service_operand_shorten(cli, a->operands[0]);
+        return status != CLI_OK ? status : callers_print(cli, a->operands[0], v.is_local);
+    }
     if (a->n_operands > 0)
         v.name = a->operands[0];
     v.first = (struct query_source){.options = cli->client, .last.type = REPLY_NULL};

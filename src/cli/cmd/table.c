@@ -161,11 +161,11 @@ const struct cli_command cli_commands[] = {
     },
     {
         .name = "queries",
-        .usage = "[--top] [OPTIONS] [NAME]",
-        .summary = "stream DNS queries, or rank their names and clients",
+        .usage = "[--top] [--callers] [OPTIONS] [NAME]",
+        .summary = "stream or rank DNS queries, or list the callers of a service",
         .details = "NAME is a service or, if it contains a dot, a domain name with its subdomains. Each line shows\n"
                    "the client, name, type, response code and answer. In a cluster, the client reads the queries of\n"
-                   "all nodes.\n",
+                   "all nodes. --callers also shows the clients that asked before the command started.\n",
         .example = "--top --duration 5s",
         .options = queries_options,
         .run = cli_cmd_queries,

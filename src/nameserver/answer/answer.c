@@ -26,6 +26,7 @@
 #include "base/counter.h"
 #include "base/hash.h"
 #include "base/must.h"
+#include "dns/test_spelling.h"
 #include "dns/wire.h"
 
 #define OPTION_FIXED   4 /* Size of an EDNS option's code and length. */
@@ -449,8 +450,10 @@ struct pending {
 struct answer_batch {
     struct response resp; /* Reused for each query. Zeroing it would cost more than writing the DNS header. */
     enum answer_db_view view;
-    uint16_t ra;               /* DNS_RA if every response must have the RA flag, otherwise 0. */
-    _Atomic uint64_t *by_type; /* The per-type query counters of this batch's transport. */
+    uint16_t ra;                               /* DNS_RA if every response must have the RA flag, otherwise 0. */
+    _Atomic uint64_t *by_type;                 /* The per-type query counters of this batch's transport. */
+    const struct caller_filter *caller_filter; /* The reader's; this saves each query a load. */
+    uint64_t caller_salt;
     struct answer_item *items;
     size_t n;
     struct pending pending[ANSWER_BATCH];
@@ -663,6 +666,33 @@ static inline void select_rrset(struct answer_batch *b, size_t i)
     response_select(b->resp.reader, &p->sel, p->q.type);
 }
 
+/* Passes a query that has been answered to the feed of callers, unless it is for another server's name. */
+__attribute__((noinline)) static void report_caller(const struct response *resp, uint64_t key)
+{
+    const struct answer_item *item = resp->item;
+    if (caller_filter_has_in_other_slot(resp->reader->callers, key) || resp->rq->callers == NULL)
+        return;
+    /* A test stays out of the filter, or it would hide the next real query from its host. */
+    if (test_spelling_matches(item->packet + DNS_HEADER_LEN, response_qname_len(resp)))
+        return;
+    caller_filter_add(resp->reader->callers, key);
+
+    bool is_answered_here = (resp->flags & DNS_AA) != 0 || resp->rcode == DNS_SERVFAIL || resp->is_forwarded;
+    /* The subdomains of clusters include this one's own. */
+    if (!is_answered_here && !snapshot_is_remote(resp->snapshot, resp->q->exact, resp->q->name_len))
+        return;
+    size_t len = item->len > 0 ? item->len : item->forward_len;
+    caller_feed_add(resp->rq->callers, &item->client, item->packet, len, resp->rq->now_ms);
+}
+
+/* Reports the client of the query that was just answered, unless it has asked for the same name a moment ago. */
+static inline void note_caller(const struct answer_batch *b, const struct answer_item *item, const struct pending *p)
+{
+    uint64_t key = caller_filter_key(p->hash, &item->client, b->caller_salt);
+    if (!caller_filter_has_in_own_slot(b->caller_filter, key))
+        report_caller(&b->resp, key);
+}
+
 /* Writes the response to query `i` of the batch over that query, sets the item's length and counts the outcome. The
  * length is 0 if the query is dropped or left to the forwarder. */
 static void write_response(struct answer_batch *b, struct tally *t, size_t i)
@@ -682,14 +712,18 @@ static void write_response(struct answer_batch *b, struct tally *t, size_t i)
     resp->ra = b->ra | (item->out_of_zone & DNS_RA);
     response_begin(resp, item->cap);
 
-    if (p->kind == PENDING_NAME)
+    if (p->kind == PENDING_NAME) {
         item->len = answer_name(resp, &p->sel, item);
-    else if (p->kind == PENDING_SPECIAL)
+        note_caller(b, item, p);
+    } else if (p->kind == PENDING_SPECIAL) {
         item->len = answer_special(resp);
-    else if (p->kind == PENDING_NOT_READY)
+    } else if (p->kind == PENDING_NOT_READY) {
         item->len = answer_not_ready(resp, b->view);
-    else
+        if (resp->snapshot != NULL) /* Otherwise the name has no hash. */
+            note_caller(b, item, p);
+    } else {
         item->len = answer_limited(resp);
+    }
     if (item->len == 0) {
         t->forwarded++;
         return;
@@ -714,6 +748,8 @@ static inline void batch_begin(struct answer_batch *b, struct answer_reader *r, 
     b->resp.version = answer_db_version(r->db);
     const struct snapshot *snap = current_snapshot(r);
     b->resp.snapshot = snap;
+    b->caller_filter = r->callers;
+    b->caller_salt = caller_filter_salt(rq->now_ms);
     b->ra = 0;
     if (snap != NULL && atomic_load_explicit(&snap->is_ra_always, memory_order_relaxed))
         b->ra = DNS_RA;

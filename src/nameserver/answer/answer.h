@@ -1,7 +1,7 @@
 /* Answers DNS queries from the published data, on a worker thread. Each response is built in place in the buffer of its
- * query, whose ID and question section do not move. This code does not lock, log, read a clock or wait for another
- * thread, and it allocates only to build a template that is not in the worker's cache. Call it inside an RCU read
- * section (the thread is registered and online). */
+ * query, whose ID and question section do not move. This code does not lock, log or wait for another thread, and only
+ * the feed of callers reads a clock. It allocates only to build a template that is not in the worker's cache. Call it
+ * inside an RCU read section (the thread is registered and online). */
 #ifndef NAMESERVER_ANSWER_ANSWER_H
 #define NAMESERVER_ANSWER_ANSWER_H
 
@@ -18,11 +18,14 @@
 
 #define ANSWER_BATCH 32 /* Maximum number of queries per answer_batch call. */
 
+struct caller_feed;
+
 struct answer_request {
     uint64_t now_ms; /* Monotonic time, read once per batch. */
     bool is_tcp;
-    uint16_t tcp_keepalive; /* TCP idle timeout to advertise on request (RFC 7828), in 100 ms; 0 omits it. */
-    struct rrl *rrl;        /* Response rate limiter; may be NULL if no item has is_unverified set. */
+    uint16_t tcp_keepalive;      /* TCP idle timeout to advertise on request (RFC 7828), in 100 ms; 0 omits it. */
+    struct rrl *rrl;             /* Response rate limiter; may be NULL if no item has is_unverified set. */
+    struct caller_feed *callers; /* Learns who asks for local names; NULL if the server asks itself. */
 };
 
 /* How a client's out-of-zone queries are handled. */

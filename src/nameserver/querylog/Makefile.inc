@@ -1,5 +1,10 @@
 noinst_LIBRARIES += libquerylog.a
 libquerylog_a_SOURCES = \
+	src/nameserver/querylog/caller_feed.c \
+	src/nameserver/querylog/caller_feed.h \
+	src/nameserver/querylog/callers.c \
+	src/nameserver/querylog/callers.h \
+	src/nameserver/querylog/collect.c \
 	src/nameserver/querylog/querylog.c \
 	src/nameserver/querylog/querylog.h \
 	src/nameserver/querylog/ranking.c \

@@ -70,8 +70,7 @@ static void copy_loosely(char *out, const uint8_t *label, size_t len)
     out[len] = '\0';
 }
 
-/* Extracts SERVICE from [LABELS.]SERVICE.DOMAIN or _SERVICE._PROTOCOL.DOMAIN. Yields "" for other names. */
-static void service_of(const struct querylog *q, const struct dns_name *name, char out[DNS_LABEL_MAX + 1])
+void querylog_service_of(const struct querylog *q, const struct dns_name *name, char out[DNS_LABEL_MAX + 1])
 {
     out[0] = '\0';
     size_t apex_at = relative_len(q, name);
@@ -113,7 +112,7 @@ static int filter_parse(const struct querylog *q, const char *name, struct query
     if (rc != 0)
         return rc;
     dns_name_fold_exact(&out->suffix);
-    service_of(q, &out->suffix, out->service);
+    querylog_service_of(q, &out->suffix, out->service);
     dns_name_fold_loose(&out->suffix);
     return 0;
 }
@@ -123,7 +122,7 @@ static bool matches(const struct querylog *q, const struct querylog_filter *f, c
 {
     if (f->service[0] != '\0') {
         char service[DNS_LABEL_MAX + 1];
-        service_of(q, name, service);
+        querylog_service_of(q, name, service);
         if (strcmp(service, f->service) != 0)
             return false;
     }

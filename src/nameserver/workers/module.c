@@ -199,6 +199,7 @@ static int start_workers(struct nameserver *n, struct err *e)
     for (unsigned i = 0; i < n->deps.n_workers; i++) {
         deps.reader = answer_db_reader(n->deps.answer_db, i);
         deps.log = n->deps.query_rings[i];
+        deps.callers = n->deps.caller_feeds[i];
         deps.cpu = cpu_of_worker(n->config, i);
         int rc = worker_new(&deps, &o, &n->workers[i]);
         if (rc != 0)

@@ -21,7 +21,8 @@ struct nameserver_module_deps {
     struct publisher *publisher;
     struct forwarding *forwarding;
     struct flusher *flusher;
-    struct query_ring *const *query_rings; /* one for each worker */
+    struct query_ring *const *query_rings;   /* one for each worker */
+    struct caller_feed *const *caller_feeds; /* likewise */
     unsigned n_workers;
 };
 

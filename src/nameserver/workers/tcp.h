@@ -26,6 +26,7 @@ struct tcp_deps { /* All members are borrowed from the worker. */
     struct ev_loop *loop;
     struct answer_reader *reader;
     struct query_ring *log;
+    struct caller_feed *callers;
     const struct acl *acl;
     const struct forward_acl *out_of_zone;
     struct forwarder *forwarder;

@@ -85,6 +85,7 @@ static size_t answer_query(struct tcp_conn *c, const uint8_t *query, size_t len,
         .now_ms = clock_mono_ms(),
         .is_tcp = true,
         .tcp_keepalive = (uint16_t)(c->tcp->idle_ms / KEEPALIVE_UNIT_MS),
+        .callers = c->tcp->deps.callers,
     };
     const struct config_network *remote = &c->remote;
     *item = (struct answer_item){.packet = out + 2,

@@ -180,7 +180,7 @@ static uint64_t send_run(struct udp *u, int at, int end)
 /* Answers or forwards the queries in the first `n` slots, sends the responses, and logs and counts them. */
 static void answer_all(struct udp *u, int n)
 {
-    struct answer_request rq = {.now_ms = clock_mono_ms(), .rrl = u->o.rrl};
+    struct answer_request rq = {.now_ms = clock_mono_ms(), .rrl = u->o.rrl, .callers = u->o.callers};
     struct answer_item items[BATCH];
     uint64_t refused = 0, sent = 0, responses = 0;
     uint64_t waiting = 0; /* Forwarded queries whose response comes later. */

@@ -18,6 +18,7 @@ struct udp_options {
     bool is_wildcard; /* Bound to 0.0.0.0 or ::, so each response sets its source address with IP_PKTINFO. */
     struct answer_reader *reader; /* This and the following pointers are borrowed from the worker. */
     struct query_ring *log;
+    struct caller_feed *callers;
     const struct acl *acl;
     struct io_counters *counters;
     struct forwarder *forwarder;

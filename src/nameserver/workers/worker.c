@@ -35,6 +35,7 @@ struct worker {
     int cpu;         /* The CPU that the thread is pinned to, or WORKER_ANY_CPU. */
     struct answer_reader *reader;
     struct query_ring *log;
+    struct caller_feed *callers;
     void (*wake)(void *arg);
     void *wake_arg;
     struct ev_timer sweep;
@@ -197,6 +198,7 @@ static void make_components(struct worker *w, const struct worker_deps *deps)
         .loop = w->loop,
         .reader = w->reader,
         .log = w->log,
+        .callers = w->callers,
         .acl = &w->o.acl,
         .out_of_zone = &w->o.out_of_zone,
         .forwarder = w->forwarder,
@@ -217,6 +219,7 @@ int worker_new(const struct worker_deps *deps, const struct worker_options *o, s
     memset(w, 0, sizeof(*w));
     w->reader = deps->reader;
     w->log = deps->log;
+    w->callers = deps->callers;
     w->cpu = deps->cpu;
     w->o = *o;
     w->wake = deps->wake;
@@ -252,6 +255,7 @@ void worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wil
         .is_wildcard = is_wildcard,
         .reader = w->reader,
         .log = w->log,
+        .callers = w->callers,
         .acl = &w->o.acl,
         .counters = &w->counters,
         .out_of_zone = &w->o.out_of_zone,

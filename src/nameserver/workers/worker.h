@@ -29,6 +29,7 @@ struct worker_options { /* Settings that worker_configure can change at run time
 struct worker_deps {
     struct answer_reader *reader; /* Borrowed until worker_free. */
     struct query_ring *log;       /* Borrowed until worker_free. */
+    struct caller_feed *callers;  /* Borrowed until worker_free. */
     void (*wake)(void *arg);      /* Called on the worker thread at each new stage and after a flush. */
     void *wake_arg;
     uint64_t key;                 /* Random key for hashing client addresses. */

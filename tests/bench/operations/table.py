@@ -200,6 +200,7 @@ COMMANDS = [
     Row(ONE, command("ALERTS DISMISS gone$serial", "^:1"), before=crash),
     Row(ONE, command("SILENCE web 1h", ""), after=[command("SILENCE", "web"), unsilence]),
     Row(ONE, command("QUERIES * TOP", "nxdomains")),
+    Row(ONE, command("CALLERS web", "since_us")),
     Row(ONE, command("INFO", "instances:"), SELF),
     Row(ONE, command("PING", "PONG"), LEADER),
     *(Row(ONE, command(line, expected)) for line, expected in (
@@ -241,7 +242,8 @@ NATIVE = [
     Row(ONE, get("/v1/server", '"n1"'), SELF),
     *(Row(ONE, get(target, expected)) for target, expected in (
         ("/v1/overrides", r"^\[\]"), ("/v1/queries?name=*", "cursor"), ("/healthz", "."), ("/readyz", "."),
-        ("/", "<title"), ("/page/index.html", "<title"), ("/v1/openapi.json", "paths"))),
+        ("/", "<title"), ("/page/index.html", "<title"), ("/v1/openapi.json", "paths"),
+        ("/v1/callers/web", "since_us"))),
 ]
 
 # ── the client ──
@@ -297,6 +299,7 @@ CLIENTS = [
     Row(ONE, client("alerts dismiss gone$serial"), before=crash),
     Row(ONE, client("silence web 1h"), after=[command("SILENCE", "web"), unsilence]),
     Row(ONE, client("queries --top --duration 50ms", "(?i)quer")),
+    Row(ONE, client("queries --callers web", "DNS client")),
     Row(ONE, client("flush", "0")),
     Row(ALL, client("config apply shared.conf", "applied"), before=[write_settings]),
     Row(ONE, client("config diff shared.conf", "max_answers"), before=[write_settings]),

@@ -78,6 +78,8 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
     w->alert_events = alert_tracker_new(8, 1, w->registry);
     alert_tracker_recall(w->alert_events, w->time.wall_us);
     list_init(&w->querylog.readers);
+    w->querylog.registry = w->registry;
+    w->querylog.callers = callers_new(1);
     struct core_deps deps = {.registry = w->registry,
                              .publisher = w->publisher,
                              .health = w->health,
@@ -121,6 +123,7 @@ void http_fixture_fini(struct http_fixture *w)
     changelog_free(w->changelog);
     alert_tracker_free(w->alert_events);
     querylog_expire(&w->querylog, UINT64_MAX);
+    callers_free(w->querylog.callers);
     health_free(w->health);
     store_memory.close(w->store);
     publisher_free(w->publisher);

@@ -136,6 +136,8 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
     w->alert_events = alert_tracker_new(PROTOCOL_FIXTURE_HISTORY, 1, w->registry);
     alert_tracker_recall(w->alert_events, w->time.wall_us);
     list_init(&w->querylog.readers);
+    w->querylog.registry = w->registry;
+    w->querylog.callers = callers_new(1);
     w->notify = notify_new(&notify_callbacks, w->alert_events, "test");
     w->host_reports = host_reports_new(
         &(struct host_reports_deps){.registry = w->registry, .tracker = w->alert_events, .time = &w->time});
@@ -181,6 +183,7 @@ void protocol_fixture_fini(struct protocol_fixture *w)
     notify_free(w->notify);
     alert_tracker_free(w->alert_events);
     querylog_expire(&w->querylog, UINT64_MAX);
+    callers_free(w->querylog.callers);
     changelog_free(w->changelog);
     health_free(w->health);
     host_instances_free(w->host_instances);

@@ -232,6 +232,7 @@ def test_registering_under_a_new_name(terminal):
     for name, port in ("cart", 8081), ("basket", 8081), ("alias", 80):
         terminal.wait(f"dig @127.0.0.1 +short {name}.service.local SRV", f"0 1 {port} ...")
 
+    terminal.run(guide.take("rollcall queries --callers"), "127.0.0.1 ...")
     terminal.start(guide.take("sudo rollcall queries"))
     terminal.wait("dig @127.0.0.1 cart.service.local && grep cart.service.local job")
     terminal.stop()

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from resolver_site import ENABLE, ROUTER, SERVER, WEB, WEB_ADDRESS, ResolverSite
+from resolver_site import ENABLE, HOST, ROUTER, SERVER, WEB, WEB_ADDRESS, ResolverSite
 from waiting import wait_until
 
 pytestmark = [pytest.mark.third_party, pytest.mark.costly]
@@ -67,7 +67,11 @@ def test_faults_are_logged_and_reported(site, has_resolved):
         cursor = site.server.redis().execute_command("QUERIES", "*")[1]
     start_agent(site)
     wait_for_state(site, "fresh")
+    report = site.host.run(f"LOCALDOMAIN=service.local rollcall -s {SERVER}:5380 doctor web || :")
+    assert f"resolver resolves {WEB}:" in report and "resolver resolves web:" in report
+    assert ask(site, "queries --callers web")["callers"] == []
     assert site.resolves(WEB, WEB_ADDRESS) and not has_warned(site)
+    assert [caller["client"] for caller in ask(site, "queries --callers web")["callers"]] == [HOST]
     with site.lan[3]:
         logged = wait_until(lambda: WEB in (text := str(site.server.call("QUERIES", "*", "CURSOR", cursor))) and text)
     assert "probe" not in logged

@@ -74,3 +74,19 @@ enum http_outcome api_queries(struct http_call *call)
         return http_fail(call, rc == ERR_NOPERM ? 403 : 400, "%s", e.text);
     return HTTP_RESPONDED;
 }
+
+/* GET /v1/callers/SERVICE: responds with the clients that have most recently asked this server for the service. */
+enum http_outcome api_callers(struct http_call *call)
+{
+    const struct render_context context = api_context(call);
+    struct caller_list callers;
+    struct json j;
+    struct err e;
+
+    if (querylog_callers(call->server->querylog, call->args[0], &callers, &e) != 0)
+        return http_fail(call, 400, "%s", e.text);
+    api_begin(call, &j);
+    struct writer w = writer_json(&j);
+    render_callers(&w, &context, &callers);
+    return HTTP_RESPONDED;
+}

@@ -11,7 +11,7 @@ api_handler api_events;                                                         
 api_handler api_services, api_service, api_host, api_tag, api_region, api_overrides, api_instances; /* services.c */
 api_handler api_modify_instance, api_modify_tag, api_drain_host, api_drain_region, api_deregister, api_set_answer,
     api_dismiss, api_silence;                                    /* writes.c */
-api_handler api_history, api_queries;                            /* history.c */
+api_handler api_history, api_queries, api_callers;               /* history.c */
 api_handler api_query, api_explain;                              /* query.c */
 api_handler api_targets, api_endpoints;                          /* discovery.c */
 api_handler api_alive, api_ready, api_server, api_hosts;         /* status.c */

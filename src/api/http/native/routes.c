@@ -44,6 +44,8 @@ const struct http_route http_api_routes[] = {
      .returns = "array of HistoryEntry", .help = "Lists recent events, like EVENTS and AUDIT in rollcall-protocol(7)."},
     {HTTP_GET, "/v1/queries", RIGHT_CUSTOM, api_queries, .query = "name top cursor", .returns = "QueryLog",
      .help = "Reads this server's DNS query log, like QUERIES in rollcall-protocol(7)."},
+    {HTTP_GET, "/v1/callers/:service", RIGHT_READ, api_callers, .returns = "Callers",
+     .help = "Lists a service's DNS clients, like CALLERS in rollcall-protocol(7)."},
     {HTTP_GET, "/v1/query", RIGHT_ANY, api_query, .query = "name type", .returns = "QueryResult",
      .help = "Returns the response to a DNS query, with an explanation."},
     {HTTP_GET, "/v1/explain/:name", RIGHT_ANY, api_explain, .returns = "Explanation",

@@ -272,6 +272,14 @@ const struct api_type api_native_types[] = {
     {"QueryCount", .members = API_MEMBERS(
         {"name client", "optional string", NULL},
         {"count", "integer", NULL})},
+    {"Callers", .members = API_MEMBERS(
+        {"since_us", "integer", "The Unix time in microseconds after which no client of this server is missing."},
+        {"complete", "boolean", "False if the cluster has other nodes, each of which has its own callers."},
+        {"callers", "array of Caller", "The newest first."})},
+    {"Caller", .members = API_MEMBERS(
+        {"client", "string", "The IP address from which the query came."},
+        {"host", "optional string", "The name of the host with that address."},
+        {"time_us", "integer", TIME})},
 
     /* the server */
     {"Server", .members = API_MEMBERS(

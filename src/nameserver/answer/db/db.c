@@ -23,6 +23,7 @@ static struct answer_reader *reader_new(struct answer_db *db, uint64_t seed, siz
     buf_init(&r->scratch.members, 0);
     buf_init(&r->scratch.dedupe, 0);
     cache_init(&r->cache, MAX(cache_bytes, CACHE_BYTES_MIN));
+    r->callers = xcalloc(1, sizeof(*r->callers));
     return r;
 }
 
@@ -57,6 +58,7 @@ void answer_db_free(struct answer_db *db)
         template_source_fini(&r->scratch.source);
         buf_fini(&r->scratch.dedupe);
         buf_fini(&r->scratch.members);
+        free(r->callers);
         free(r);
     }
 

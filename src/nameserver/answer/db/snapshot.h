@@ -13,6 +13,7 @@
 #include "platform/config/regions.h"
 #include "nameserver/answer/db/rotation.h"
 #include "nameserver/answer/db/table.h"
+#include "nameserver/querylog/caller_feed.h"
 #include "base/rcu.h"
 #include "base/rng.h"
 #include "dns/search_suffix.h"
@@ -82,6 +83,7 @@ struct answer_reader {
     struct rotation_clients rotation;
     struct balance_run selected[BALANCE_MAX]; /* Scratch space for balance_select. */
     struct answer_scratch scratch;
+    struct caller_filter *callers; /* Owned. It is separate, so that its pages are touched only when used. */
 } __attribute__((aligned(64)));
 
 struct answer_host {

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "base/io/clock.h"
 #include "base/xalloc.h"
 #include "nameserver/querylog/io/dnstap.h"
 #include "platform/sys/random.h"
@@ -69,12 +70,22 @@ static void update_workers(struct querylog_state *s)
     drain(s, SIZE_MAX);
 }
 
+static void collect_callers(struct querylog_state *s)
+{
+    /* The queries that the old process of an upgrade answers are lost with it. */
+    if (s->deps.lifecycle->upgrade == UPGRADE_TAKING_OVER)
+        callers_note_gap(s->log.callers, clock_wall_us());
+    querylog_collect_callers(&s->log, DRAIN_WORK / s->deps.n_workers);
+}
+
 /* At the start of an event loop iteration, drains the rings and expires idle readers if that is due. After the core has
  * run, turns the workers' logging on or off. */
 static void on_event(void *self, enum module_event event)
 {
     struct querylog_state *s = self;
     uint64_t now_ms = s->deps.time->mono_ms;
+    if (event == MODULE_BEGIN)
+        collect_callers(s);
     if (event == MODULE_BEGIN && now_ms >= s->next_ms) {
         /* Each entry costs one unit of work, plus one for each reader. */
         drain(s, DRAIN_WORK / (s->log.n_readers + 1) / s->deps.n_workers);
@@ -107,10 +118,24 @@ static void reloaded(void *self, const struct module_settings *settings)
     struct querylog_state *s = self;
     const struct config *c = settings->config;
     s->log.n_domains = c->dns.n_domains;
-    for (size_t i = 0; i < s->log.n_domains; i++) {
+    for (size_t i = 0; i < s->log.n_domains; i++)
         s->log.domains[i] = c->dns.domains[i];
+    if (c->own_subdomain.len > 0)
+        s->log.domains[s->log.n_domains++] = c->own_subdomain;
+    for (size_t i = 0; i < s->log.n_domains; i++)
         dns_name_fold_exact(&s->log.domains[i]);
-    }
+}
+
+static void start_callers(struct querylog_state *s)
+{
+    const struct caller_feed_hooks hooks = {.wall_us = clock_wall_us, .wake = main_loop_wake, .arg = s->deps.main_loop};
+    s->log.registry = s->deps.registry;
+    s->log.callers = callers_new(random_u64());
+    callers_note_gap(s->log.callers, clock_wall_us());
+    s->log.n_feeds = s->deps.n_workers;
+    s->log.feeds = xcalloc(s->log.n_feeds, sizeof(struct caller_feed *));
+    for (size_t i = 0; i < s->log.n_feeds; i++)
+        s->log.feeds[i] = caller_feed_new(&hooks);
 }
 
 int querylog_module_start(struct querylog_state *s, const struct querylog_module_deps *deps,
@@ -120,6 +145,7 @@ int querylog_module_start(struct querylog_state *s, const struct querylog_module
     *s = (struct querylog_state){.deps = *deps, .log = {.seed = random_u64()}, .next_ms = UINT64_MAX};
     list_init(&s->log.readers);
     reloaded(s, settings);
+    start_callers(s);
     s->rings = xcalloc(deps->n_workers + 1, sizeof(struct query_ring *)); /* The array ends with NULL. */
     for (unsigned i = 0; i < deps->n_workers; i++)
         s->rings[i] = query_ring_new();
@@ -140,6 +166,11 @@ struct query_ring *const *querylog_module_rings(const struct querylog_state *s)
     return s->rings;
 }
 
+struct caller_feed *const *querylog_module_feeds(const struct querylog_state *s)
+{
+    return s->log.feeds;
+}
+
 static void collect(const void *self, struct metric_sink *sink)
 {
     metrics_emit(sink, &querylog_metrics, self);
@@ -157,6 +188,10 @@ static void stop(void *self)
     for (struct query_ring **ring = s->rings; ring != NULL && *ring != NULL; ring++)
         free(*ring);
     free(s->rings);
+    for (size_t i = 0; i < s->log.n_feeds; i++)
+        caller_feed_free(s->log.feeds[i]);
+    free(s->log.feeds);
+    callers_free(s->log.callers);
 }
 
 const struct module querylog_module = {

@@ -174,6 +174,7 @@ def read_query_log(api):
             return api.call(f"GET /v1/queries?{parameters}&cursor={cursor}")[member]
 
         wait_until(has_query)
+    assert api.call("GET /v1/callers/{web}")["callers"]
 
 
 def remove_samples(api):
