@@ -17,6 +17,7 @@
 #include "base/text/nearest.h"
 #include "control/alerts/alerts.h"
 #include "control/alerts/host_reports.h"
+#include "control/alerts/state_times.h"
 #include "model/registry/addresses.h"
 #include "model/registry/cluster/host.h"
 #include "model/registry/port_set.h"
@@ -43,6 +44,7 @@ struct explanation {
     unsigned n_skipped;                         /* containers that have a warning */
     bool has_last_resorts;
     bool is_fallback; /* on_empty = all has added instances to the name. */
+    struct state_times state_times;
 };
 
 /* One element of the member "instances". */
@@ -269,12 +271,13 @@ static void write_row(struct explanation *x, const struct explain_row *row)
 
 /* Sets the time at which the instance's state or failure began. If the history cannot tell, it is the time since which
  * that would have had a change. */
-static void date_state(const struct render_context *context, const struct instance *i, struct explain_row *row)
+static void date_state(struct explanation *x, const struct instance *i, struct explain_row *row)
 {
+    const struct render_context *context = x->context;
     if (i->verdict.state == STATE_CRITICAL)
         row->since_us = alert_failing_since(context->alerts, i);
     if (row->since_us == 0)
-        row->since_us = alert_history_state_since(context->alerts, i);
+        row->since_us = state_times_find(&x->state_times, context->alerts, i);
     row->is_exact = row->since_us != 0;
     if (row->is_exact)
         return;
@@ -302,7 +305,7 @@ static void write_instance(struct explanation *x, const struct instance *i)
         row.owner = i->remote_owner->name;
     if (is_failing && host_instances_has_own_name(x->context->host_instances, i))
         row.advice = OWN_NAME_ADVICE;
-    date_state(x->context, i, &row);
+    date_state(x, i, &row);
     write_row(x, &row);
 }
 
@@ -388,6 +391,7 @@ static void write_instances(struct explanation *x)
     writer_open_array(x->w, "instances");
     write_by_health(x, false, n_unhealthy_rows);
     write_by_health(x, true, n_healthy_rows);
+    state_times_fini(&x->state_times);
     write_vanished(x);
     writer_close_array(x->w);
 }

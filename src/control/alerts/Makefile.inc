@@ -28,6 +28,8 @@ libalerts_a_SOURCES = \
 	src/control/alerts/recent_events.c \
 	src/control/alerts/recent_events.h \
 	src/control/alerts/rules.h \
+	src/control/alerts/state_times.c \
+	src/control/alerts/state_times.h \
 	src/control/alerts/thinning.c \
 	src/control/alerts/timeline.c \
 	src/control/alerts/tracker.h

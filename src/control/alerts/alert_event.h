@@ -160,8 +160,6 @@ const struct alert_event *alert_history_find_back(const struct alert_tracker *tr
 uint64_t alert_history_last(const struct alert_tracker *tracker); /* Returns the highest number so far, or 0. */
 /* Returns the time from which the history has every event. It may have older ones too. */
 uint64_t alert_history_complete_since(const struct alert_tracker *tracker);
-/* Returns when the instance got its present state, or 0 if the history cannot tell. */
-uint64_t alert_history_state_since(const struct alert_tracker *tracker, const struct instance *i);
 /* Returns the notice of a deregistration if that is the latest change of the service's instances, or else NULL. */
 const struct alert_event *alert_history_last_departure(const struct alert_tracker *tracker, const char *service);
 /* Adds a saved event, which takes `len` bytes in a chunk of the store, in place of this process's own copy of it. */

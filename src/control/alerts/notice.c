@@ -185,6 +185,17 @@ struct detail {
     bool is_number;
 };
 
+static bool is_sign(char c)
+{
+    return c == TEXT_SIGN || c == NUMBER_SIGN;
+}
+
+static char *copy_value(const char *value, const char *end, char out[NOTICE_VALUE_MAX])
+{
+    cstr_from_bytes(out, value, MIN((size_t)(end - value), NOTICE_VALUE_MAX - 1));
+    return out;
+}
+
 /* Reads the next valid detail, and advances *at. A saved notice may have been edited. Returns false at the end. */
 static bool next_detail(const char **at, struct detail *out)
 {
@@ -195,11 +206,10 @@ static bool next_detail(const char **at, struct detail *out)
         *at = end + 1;
 
         bool has_key = key_len > 0 && key_len < KEY_SIZE;
-        if (!has_key || (sign != TEXT_SIGN && sign != NUMBER_SIGN))
+        if (!has_key || !is_sign(sign))
             continue;
-        const char *value = key + key_len + 1;
         cstr_from_bytes(out->key, key, key_len);
-        cstr_from_bytes(out->value, value, MIN((size_t)(end - value), NOTICE_VALUE_MAX - 1));
+        copy_value(key + key_len + 1, end, out->value);
         out->is_number = sign == NUMBER_SIGN;
         return true;
     }
@@ -208,10 +218,13 @@ static bool next_detail(const char **at, struct detail *out)
 
 char *notice_detail(const struct alert_event *notice, const char *key, char out[NOTICE_VALUE_MAX])
 {
-    struct detail detail;
-    for (const char *at = cstr_or_empty(notice->details); next_detail(&at, &detail);)
-        if (strcmp(detail.key, key) == 0)
-            return strcpy(out, detail.value);
+    size_t key_len = strlen(key);
+    const char *at = cstr_or_empty(notice->details);
+    for (const char *end; (end = strchr(at, '\t')) != NULL; at = end + 1) {
+        bool is_wanted = strncmp(at, key, key_len) == 0 && is_sign(at[key_len]);
+        if (is_wanted)
+            return copy_value(at + key_len + 1, end, out);
+    }
     return strcpy(out, "");
 }
 

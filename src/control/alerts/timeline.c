@@ -1,6 +1,4 @@
 /* Adds events to the history, and answers questions about it. */
-#include <string.h>
-
 #include "base/minmax.h"
 #include "control/alerts/notice.h"
 #include "control/alerts/tracker.h"
@@ -63,39 +61,6 @@ uint64_t alert_history_complete_since(const struct alert_tracker *tracker)
 {
     const struct recent_events *recent = &tracker->history;
     return recent->dropped_us != 0 ? MAX(recent->began_us, recent->dropped_us + 1) : recent->began_us;
-}
-
-/* Returns the name of the state that the event has given its instance, or NULL if it has left the state as it was. An
- * alert names no state, so it counts as `present` if it fits that. */
-static const char *state_begun_by(const struct alert_event *event, enum instance_state present,
-                                  char out[NOTICE_VALUE_MAX])
-{
-    if (event->kind != NOTICE_INSTANCE)
-        return event->kind == kind_of_state[present] ? instance_state_name(present) : NULL;
-    if (notice_detail(event, "old", out)[0] == '\0')
-        return NULL;
-    return notice_detail(event, "state", out);
-}
-
-uint64_t alert_history_state_since(const struct alert_tracker *tracker, const struct instance *i)
-{
-    const struct recent_events *recent = &tracker->history;
-    uint64_t subject_hash = recent_events_subject_hash(recent, i->service->name, i->spec->id);
-    for (uint32_t end = recent->n; end > 0; end--) {
-        if (recent->entries[end - 1].subject_hash != subject_hash)
-            continue;
-        char text[NOTICE_VALUE_MAX];
-        const struct alert_event *event = recent_events_at(recent, end - 1);
-        const char *state = state_begun_by(event, i->verdict.state, text);
-        if (state == NULL)
-            continue;
-
-        bool may_lack_later = event->wall_us <= recent->dropped_us;
-        if (may_lack_later || strcmp(state, instance_state_name(i->verdict.state)) != 0)
-            return 0;
-        return event->kind == ALERT_CRITICAL ? alert_event_onset(event) : event->wall_us;
-    }
-    return 0;
 }
 
 const struct alert_event *alert_history_last_departure(const struct alert_tracker *tracker, const char *service)
