@@ -3,6 +3,7 @@
 
 #include <arpa/inet.h>
 
+#include "base/minmax.h"
 #include "model/registry/host_name.h"
 #include "nameserver/querylog/callers.h"
 
@@ -40,10 +41,23 @@ static bool has_other_nodes(const struct node_list *nodes)
     return false;
 }
 
+/* Returns when the latest node has left that is no longer listed, or 0. Its callers have gone with it. */
+static uint64_t last_departure_us(const struct node_list *nodes)
+{
+    uint64_t latest_us = 0;
+    struct node_report report;
+    if (nodes == NULL)
+        return 0;
+    for (const struct node_info *node = nodes->self->next; node != NULL; node = node->next)
+        if (!nodes->report(nodes, node, &report))
+            latest_us = MAX(latest_us, node->lost_us);
+    return latest_us;
+}
+
 void render_callers(struct writer *w, const struct render_context *context, const struct caller_list *list)
 {
     writer_open_map(w, NULL);
-    writer_number(w, "since_us", list->since_us);
+    writer_number(w, "since_us", MAX(list->since_us, last_departure_us(context->nodes)));
     writer_bool(w, "complete", !has_other_nodes(context->nodes));
     writer_open_array(w, "callers");
     for (size_t i = 0; i < list->n; i++) {

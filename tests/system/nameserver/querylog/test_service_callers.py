@@ -169,3 +169,13 @@ def test_the_client_merges_the_nodes_and_fails_without_one(cluster, start_networ
     done = a.cli("queries", "--callers", "web", "--json", check=False)
     assert done.returncode == 3 and "node n1" in done.stderr and json.loads(done.stdout) == of_nodes[0]
     assert "incomplete" in a.cli("queries", "--callers", "web", check=False).stdout
+
+
+def test_a_forgotten_node_takes_its_time_with_it(cluster):
+    a, b = cluster(nodes=2)
+    ask(b, "127.0.0.1", "web.service.local")
+    [caller] = callers(a, "web")["callers"]
+    b.stop()
+    wait_until(lambda: a.cli("forget", "n1", check=False).returncode == 0)
+    result = wait_until(lambda: callers(a, "web", "--local")["complete"] and callers(a, "web"))
+    assert result["callers"] == [] and result["since_us"] > caller["time_us"]
