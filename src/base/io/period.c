@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/duration.h"
 #include "base/minmax.h"
+#include "base/text/ascii.h"
 #include "base/text/number.h"
 
 #define US_PER_S            1000000
@@ -47,14 +48,27 @@ static bool match(const char *text, const char *const *formats, size_t n_formats
     return false;
 }
 
+static const char *const clock_formats[] = {"%R", "%T"};
+
+/* Parses "yesterday" or "today", with an optional time of day. */
+static bool parse_named_day(const char *text, uint64_t now_us, uint64_t *us)
+{
+    const char *after_yesterday = ascii_after_prefix(text, "yesterday");
+    const char *rest = after_yesterday != NULL ? after_yesterday : ascii_after_prefix(text, "today");
+    struct tm local = start_of_today(now_us);
+    if (rest == NULL || (*rest != '\0' && !match(rest, clock_formats, ARRAY_LEN(clock_formats), &local)))
+        return false;
+    *us = from_local(local, after_yesterday != NULL ? -1 : 0);
+    return true;
+}
+
 static bool parse_date(const char *text, uint64_t now_us, uint64_t *us)
 {
     static const char *const formats[] = {"%Y-%m-%d", "%Y-%m-%d %R", "%Y-%m-%d %T", "%Y-%m-%dT%R", "%Y-%m-%dT%T"};
     struct tm local = start_of_today(now_us);
-    bool is_yesterday = strcmp(text, "yesterday") == 0;
-    if (!is_yesterday && strcmp(text, "today") != 0 && !match(text, formats, ARRAY_LEN(formats), &local))
+    if (!match(text, formats, ARRAY_LEN(formats), &local))
         return false;
-    *us = from_local(local, is_yesterday ? -1 : 0);
+    *us = from_local(local, 0);
 
     struct tm normalized = local; /* February 30 becomes a day in March. */
     (void)timegm(&normalized);
@@ -63,9 +77,8 @@ static bool parse_date(const char *text, uint64_t now_us, uint64_t *us)
 
 static bool parse_time_of_day(const char *text, uint64_t now_us, uint64_t start_us, uint64_t *us)
 {
-    static const char *const formats[] = {"%R", "%T"};
     struct tm local = start_of_today(now_us);
-    if (!match(text, formats, ARRAY_LEN(formats), &local))
+    if (!match(text, clock_formats, ARRAY_LEN(clock_formats), &local))
         return false;
     int n_days = from_local(local, 0) > now_us ? -1 : 0;
     if (from_local(local, n_days) < start_us)
@@ -83,15 +96,16 @@ static bool parse_unix_time(const char *text, uint64_t *us)
 
 static bool parse_time(const char *text, uint64_t now_us, uint64_t start_us, uint64_t *us)
 {
-    if (number_is_digits(text) && strlen(text) >= SECONDS_DIGITS) /* As a duration, it would be decades. */
+    if (number_is_digits(text)) /* A duration needs its unit, because 1800 may be meant as a time of day. */
         return parse_unix_time(text, us);
 
-    uint64_t age_ms;
-    if (duration_parse(text, &age_ms) == 0) {
+    uint64_t age_ms = 0;
+    if (strcmp(text, "now") == 0 || duration_parse(text, &age_ms) == 0) {
         *us = MAX(now_us - MIN(age_ms, now_us / 1000) * 1000, 1);
         return true;
     }
-    if (parse_date(text, now_us, us) || parse_time_of_day(text, now_us, start_us, us))
+    if (parse_named_day(text, now_us, us) || parse_date(text, now_us, us) ||
+        parse_time_of_day(text, now_us, start_us, us))
         return true;
 
     *us = (uint64_t)(clock_parse_iso(text) * US_PER_S);

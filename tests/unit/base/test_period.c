@@ -25,7 +25,8 @@ static void accepts_what_people_type(void **state)
     static const struct {
         const char *since, *until, *start, *end;
     } cases[] = {
-        {"90m", "30", "2026-03-29T06:30:00Z", "2026-03-29T07:59:30Z"},
+        {"yesterday 18:00", "now", "2026-03-28T17:00:00Z", NOW},
+        {"90m", "30s", "2026-03-29T06:30:00Z", "2026-03-29T07:59:30Z"},
         {"1d", "18:00", "2026-03-28T08:00:00Z", "2026-03-28T17:00:00Z"},
         {"yesterday", "today", "2026-03-27T23:00:00Z", "2026-03-28T23:00:00Z"},
         {"9:00", "18:00", "2026-03-29T07:00:00Z", "2026-03-29T16:00:00Z"},
@@ -48,8 +49,9 @@ static void accepts_what_people_type(void **state)
 
 static void names_what_it_refuses(void **state)
 {
-    static const char *const invalid[] = {"",           "soon",     "25:00",   "2026-02-30",   "26-03-01",
-                                          "03/01/2026", "18:00 pm", "1d-left", "1774000060000"};
+    static const char *const invalid[] = {"",           "soon",     "25:00",   "2026-02-30",    "26-03-01",
+                                          "03/01/2026", "18:00 pm", "1d-left", "1774000060000", "1800",
+                                          "20260301",   "todayish"};
     struct period period;
     struct err e;
     for (size_t i = 0; i < ARRAY_LEN(invalid); i++) {
