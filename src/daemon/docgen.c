@@ -15,6 +15,7 @@
 #include "control/sync/io/consul_module.h"
 #include "control/sync/io/module.h"
 #include "control/alerts/certificates.h"
+#include "control/alerts/history.h"
 #include "control/notify/notify.h"
 #include "control/servicefile/io/module.h"
 #include "control/store/metrics.h"
@@ -24,33 +25,14 @@
 #include "nameserver/workers/worker.h"
 
 /* In the order of the INFO sections. */
-static const struct metric_table *const metric_tables[] = {&process_metrics,
-                                                           &default_address_metrics,
-                                                           &protocol_metrics,
-                                                           &domain_metrics,
-                                                           &answer_metrics,
-                                                           &nameserver_metrics,
-                                                           &publish_metrics,
-                                                           &querylog_metrics,
-                                                           &region_metrics,
-                                                           &forward_metrics,
-                                                           &health_metrics,
-                                                           &resolver_metrics,
-                                                           &store_metrics,
-                                                           &store_status_metrics,
-                                                           &cluster_metrics,
-                                                           &servicefile_metrics,
-                                                           &import_metrics,
-                                                           &consul_metrics,
-                                                           &export_metrics,
-                                                           &http_metrics,
-                                                           &notify_metrics,
-                                                           &certificate_metrics,
-                                                           &alert_metrics,
-                                                           &registry_metrics,
-                                                           &service_metrics,
-                                                           &token_metrics,
-                                                           NULL};
+static const struct metric_table *const metric_tables[] = {
+    &process_metrics,  &default_address_metrics, &protocol_metrics,    &domain_metrics,
+    &answer_metrics,   &nameserver_metrics,      &publish_metrics,     &querylog_metrics,
+    &region_metrics,   &forward_metrics,         &health_metrics,      &resolver_metrics,
+    &store_metrics,    &store_status_metrics,    &cluster_metrics,     &servicefile_metrics,
+    &import_metrics,   &consul_metrics,          &export_metrics,      &http_metrics,
+    &notify_metrics,   &history_metrics,         &certificate_metrics, &alert_metrics,
+    &registry_metrics, &service_metrics,         &token_metrics,       NULL};
 
 static void write_metrics(struct buf *out)
 {

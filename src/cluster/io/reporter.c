@@ -14,11 +14,12 @@
 #include "cluster/io/private.h"
 #include "control/notify/io/module.h"
 
-#define SUBJECT_MAX       256
-#define PROBE_TIMEOUT_MS  2000
-#define PROBE_INTERVAL_MS 10000
-#define RESTART_MS        10000  /* A node may be away for this long without an alert. */
-#define REFRESH_MS        150000 /* Within this time, `rollcall cluster` takes a removed server out of the endpoints. */
+#define HISTORY_ROOM_BYTES (32 << 20)
+#define SUBJECT_MAX        256
+#define PROBE_TIMEOUT_MS   2000
+#define PROBE_INTERVAL_MS  10000
+#define RESTART_MS         10000  /* A node may be away for this long without an alert. */
+#define REFRESH_MS         150000 /* Within this time, `rollcall cluster` drops a removed server's endpoint. */
 /* Within this time, the status of every etcd member has been polled again. */
 #define MEMBER_POLL_MS (ETCD_MEMBERS_POLL_MS + 5000)
 
@@ -139,8 +140,17 @@ static void check_quota(struct local_node *n)
             break;
         }
     }
-    n->role.is_near_quota = condition.reason != NULL;
     alerting_report(n->late.alerting, &condition);
+}
+
+/* Tells the alerts whether etcd has room for the history. A flood can use that much between two polls. */
+static void check_room(struct local_node *n)
+{
+    struct cluster_member member;
+    uint64_t used_bytes = 0;
+    for (size_t i = 0; cluster_member_at(n->cluster, i, &member); i++)
+        used_bytes = MAX(used_bytes, (uint64_t)member.db_bytes);
+    n->role.is_near_quota = used_bytes + HISTORY_ROOM_BYTES > n->config->quota;
 }
 
 /* Raises an alert while some etcd members respond and others do not. If none does, that is an outage. */
@@ -246,5 +256,6 @@ void node_self_check(struct local_node *n)
     check_nodes(n);
     check_members(n);
     check_quota(n);
+    check_room(n);
     check_compaction(n, &status);
 }

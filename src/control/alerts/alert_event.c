@@ -399,6 +399,18 @@ static void recall_details(struct alert_table *table, struct alert *alert, const
     alerts_update(table, alert, alert_record_new(&event, spec));
 }
 
+/* Resolves a saved alert with the recovery that the history has. A notifier's state is not saved again for an alert
+ * that ends before it is sent, and verifying that would record a second recovery. */
+static void recall_recovery(struct alert_table *table, struct alert *alert, const struct alert_event *saved)
+{
+    bool is_later_recovery = !alert_kind_is_failure(saved->kind) && saved->number > alert->newest->event.number;
+    if (!is_later_recovery || list_is_empty(&alert->unverified))
+        return;
+    alerts_update(table, alert, alert_record_new(saved, alert->newest->spec));
+    alerts_set_unverified(table, alert, false);
+    alerts_set_evictable(table, alert, true);
+}
+
 /* Restores a subject's alert from its latest event in the history. Ignores the older ones, which must come later. */
 static void recall_alert(struct alert_tracker *tracker, const struct alert_event *event, uint64_t wall_us)
 {
@@ -407,11 +419,14 @@ static void recall_alert(struct alert_tracker *tracker, const struct alert_event
     bool is_too_old = is_gone && event->wall_us + ALERT_RETENTION_MS * 1000 < wall_us;
     if (is_too_old || (alert != NULL && alert->is_recalled))
         return;
+    if (alert == NULL && alerts_is_full(&tracker->alerts)) /* It was evicted, and a message has already counted it. */
+        return;
     if (alert == NULL) {
         alert = add_saved_alert(tracker, event, event->severity);
         alerts_set_evictable(&tracker->alerts, alert, is_gone || !alert_is_active(alert));
     }
     recall_details(&tracker->alerts, alert, event);
+    recall_recovery(&tracker->alerts, alert, event);
     alert->is_recalled = true;
     if (is_gone) {
         alert->n_expected = event->n_served + 1;
@@ -452,6 +467,8 @@ void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us)
     tracker->is_recalled = true;
     if (tracker->history.began_us == 0)
         tracker->history.began_us = wall_us;
+    if (tracker->history.was_paused)
+        tracker->history.dropped_us = wall_us;
     LIST_FOR_EACH (struct alert, alert, &tracker->alerts.unverified, unverified)
         host_alert_merge(tracker, alert, &(struct alert_update){.event.wall_us = wall_us, .skips_history = true});
     recall_host_alerts(tracker, wall_us);

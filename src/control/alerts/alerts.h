@@ -112,6 +112,11 @@ static inline bool alert_is_looping(const struct alert *alert) /* True if the al
     return !list_is_empty(&alert->looping);
 }
 
+static inline bool alerts_is_full(const struct alert_table *table)
+{
+    return table->shares.root.running >= table->shares.limit;
+}
+
 void alerts_init(struct alert_table *table, uint64_t hash_key);
 void alerts_fini(struct alert_table *table);
 /* Returns the alert, or NULL. Names need not be normalised, and one of them may be NULL as in struct alert_event. */

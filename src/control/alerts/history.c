@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/array.h"
 #include "base/minmax.h"
@@ -27,6 +28,7 @@ struct history_chunk {
     uint32_t n_saved;  /* events that it has in the store */
     uint32_t n_events; /* those of them that are still in memory; see measure_chunks */
     size_t len;        /* their bytes */
+    uint64_t after;    /* Their numbers are above this one, so that a pass over them can skip the older events. */
 };
 
 void history_init(struct history *h, struct alert_tracker *tracker, const struct history_callbacks *callbacks)
@@ -63,7 +65,7 @@ static struct history_chunk *find_or_add_chunk(struct history *h, uint32_t index
     h->chunks = array_reserve(h->chunks, sizeof(*h->chunks), h->n_chunks, &h->cap, 16);
     memmove(&h->chunks[at + 1], &h->chunks[at], (h->n_chunks - at) * sizeof(*h->chunks));
     h->n_chunks++;
-    h->chunks[at] = (struct history_chunk){.index = index};
+    h->chunks[at] = (struct history_chunk){.index = index, .after = h->tracker->history.last};
     return &h->chunks[at];
 }
 
@@ -74,11 +76,11 @@ static void remove_chunk(struct history *h, size_t at)
 }
 
 /* Moves the events of one chunk to another, or to NO_CHUNK. */
-static void move_events(struct history *h, uint32_t from, uint32_t to)
+static void move_events(struct history *h, const struct history_chunk *from, uint32_t to)
 {
     struct recent_events *recent = &h->tracker->history;
-    for (uint32_t i = 0; i < recent->n; i++)
-        if (recent->entries[i].chunk == from)
+    for (uint32_t i = recent_events_index(recent, from->after); i < recent->n; i++)
+        if (recent->entries[i].chunk == from->index)
             recent->entries[i].chunk = to;
 }
 
@@ -89,7 +91,8 @@ void history_reset(struct history *h)
     struct recent_events *recent = &h->tracker->history;
     for (uint32_t i = 0; i < recent->n; i++)
         recent->entries[i].chunk = NO_CHUNK;
-    recent->has_unsaved_changes = true;
+    recent->is_rearranged = true;
+    recent->was_paused = false;
     h->n_chunks = 0;
 }
 
@@ -142,18 +145,22 @@ static uint32_t load_lines(struct history *h, uint32_t index, const char *at, co
 void history_load(struct history *h, const char *key, const void *value, size_t len)
 {
     uint32_t index;
+    if (strcmp(key, HISTORY_PAUSE_KEY) == 0)
+        h->tracker->history.was_paused = len > 0;
     if (!parse_key(key, &index))
         return;
     size_t at = position_of(h, index);
     if (at < h->n_chunks && h->chunks[at].index == index) {
-        move_events(h, index, NO_CHUNK);
+        h->chunks[at].after = 0; /* A merge may have renumbered its events. */
+        move_events(h, &h->chunks[at], NO_CHUNK);
         remove_chunk(h, at);
-        h->tracker->history.has_unsaved_changes = true;
+        h->tracker->history.is_rearranged = true;
     }
     if (len == 0)
         return;
     uint32_t n_events = load_lines(h, index, value, (const char *)value + len);
     find_or_add_chunk(h, index)->n_saved = n_events;
+    h->tracker->history.is_rearranged = true;
 }
 
 /* ── saving ── */
@@ -173,6 +180,13 @@ static void write_event(const struct alert_event *event, struct buf *out)
     alert_line_write(event, out);
 }
 
+static void count_entry(struct history_chunk *chunk, const struct recent_entry *entry)
+{
+    chunk->n_events++;
+    chunk->len += entry->saved_len;
+    chunk->after = MIN(chunk->after, entry->number - 1);
+}
+
 /* Writes the chunk with its events and, if `takes_unsaved`, with those that have no chunk. Returns false if some do not
  * fit, which are then unsaved. */
 static bool write_chunk(struct history *h, struct history_chunk *chunk, bool takes_unsaved)
@@ -181,9 +195,11 @@ static bool write_chunk(struct history *h, struct history_chunk *chunk, bool tak
     struct buf value = {0};
     bool has_room = true;
     buf_printf(&value, HEADER_FORMAT, recent->began_us, recent->dropped_us);
-    *chunk = (struct history_chunk){.index = chunk->index};
+    uint64_t after = takes_unsaved ? MIN(chunk->after, h->saved) : chunk->after;
+    struct recent_entry *first = &recent->entries[recent_events_index(recent, after)];
+    *chunk = (struct history_chunk){.index = chunk->index, .after = recent->last};
 
-    for (struct recent_entry *entry = recent->entries; entry < recent->entries + recent->n; entry++) {
+    for (struct recent_entry *entry = first; entry < recent->entries + recent->n; entry++) {
         bool is_wanted = entry->chunk == chunk->index || (takes_unsaved && entry->chunk == NO_CHUNK);
         if (!is_wanted)
             continue;
@@ -198,8 +214,7 @@ static bool write_chunk(struct history *h, struct history_chunk *chunk, bool tak
         }
         entry->chunk = chunk->index;
         entry->saved_len = (uint16_t)(value.len - start);
-        chunk->len += entry->saved_len;
-        chunk->n_events++;
+        count_entry(chunk, entry);
     }
 
     chunk->n_saved = chunk->n_events;
@@ -208,28 +223,25 @@ static bool write_chunk(struct history *h, struct history_chunk *chunk, bool tak
     return has_room;
 }
 
-/* Counts what each chunk still has in memory. Returns true if an event has no chunk. */
-static bool measure_chunks(struct history *h)
+/* Counts what each chunk still has in memory, and finds the oldest event that has no chunk. */
+static void measure_chunks(struct history *h)
 {
     const struct recent_events *recent = &h->tracker->history;
     struct history_chunk *chunk = NULL;
-    bool has_unsaved = false;
-    for (size_t k = 0; k < h->n_chunks; k++) {
-        h->chunks[k].n_events = 0;
-        h->chunks[k].len = 0;
-    }
+    for (size_t k = 0; k < h->n_chunks; k++)
+        h->chunks[k] =
+            (struct history_chunk){.index = h->chunks[k].index, .n_saved = h->chunks[k].n_saved, .after = recent->last};
+    h->saved = recent->last;
 
     for (const struct recent_entry *entry = recent->entries; entry < recent->entries + recent->n; entry++) {
         if (entry->chunk == NO_CHUNK) {
-            has_unsaved = true;
+            h->saved = MIN(h->saved, entry->number - 1);
             continue;
         }
         if (chunk == NULL || chunk->index != entry->chunk)
             chunk = find_or_add_chunk(h, entry->chunk);
-        chunk->n_events++;
-        chunk->len += entry->saved_len;
+        count_entry(chunk, entry);
     }
-    return has_unsaved;
 }
 
 /* Returns the index of the chunk that takes new events. */
@@ -266,41 +278,80 @@ static void tidy_chunk(struct history *h, size_t at)
         const struct history_chunk *next = &h->chunks[end];
         has_changed |= next->n_events > 0;
         chunk->len += next->len;
-        move_events(h, next->index, chunk->index);
+        chunk->after = MIN(chunk->after, next->after);
+        move_events(h, next, chunk->index);
     }
 
     if (has_changed && !write_chunk(h, chunk, false))
-        h->tracker->history.has_unsaved_changes = true;
+        h->tracker->history.is_rearranged = true;
     for (; end > at + 1; end--) {
         save_value(h, h->chunks[end - 1].index, NULL, 0);
         remove_chunk(h, end - 1);
     }
 }
 
-bool history_is_saved(const struct history *h)
+static bool is_saved(const struct history *h)
 {
-    return !h->tracker->history.has_unsaved_changes;
+    const struct recent_events *recent = &h->tracker->history;
+    return h->saved == recent->last && !recent->is_rearranged && !recent->was_paused;
+}
+
+bool history_pause(struct history *h)
+{
+    if (h->tracker->history.was_paused)
+        return false;
+    h->tracker->history.was_paused = true;
+    h->callbacks.save(h->callbacks.arg, HISTORY_PAUSE_KEY, "yes\n", strlen("yes\n"));
+    return true;
 }
 
 void history_flush(struct history *h)
 {
-    if (history_is_saved(h))
+    struct recent_events *recent = &h->tracker->history;
+    if (is_saved(h))
         return;
-    h->tracker->history.has_unsaved_changes = false;
-    if (measure_chunks(h))
+    if (recent->is_rearranged)
+        measure_chunks(h);
+    recent->is_rearranged = false;
+
+    if (h->saved < recent->last || recent->was_paused) /* After a pause, the first line may have to record a gap. */
         save_unsaved(h);
+    h->saved = recent->last;
     for (size_t at = 0; at < h->n_chunks; at++)
         tidy_chunk(h, at);
+
+    if (recent->was_paused)
+        h->callbacks.save(h->callbacks.arg, HISTORY_PAUSE_KEY, NULL, 0);
+    recent->was_paused = false;
 }
 
 uint64_t history_tick(struct history *h, const struct loop_time *t)
 {
     uint64_t credit_ms = (PROMPT_WRITES - 1) * WRITE_MS;
-    if (!history_is_saved(h) && h->paid_ms <= t->mono_ms + credit_ms) {
+    if (!is_saved(h) && h->paid_ms <= t->mono_ms + credit_ms) {
         h->paid_ms = MAX(h->paid_ms, t->mono_ms) + WRITE_MS;
         history_flush(h);
     }
-    if (history_is_saved(h))
+    if (is_saved(h))
         return UINT64_MAX;
     return h->paid_ms - MIN(credit_ms, h->paid_ms);
+}
+
+/* ── metrics ── */
+
+struct history_values {
+    bool is_waiting;
+};
+
+static const struct metric rows[] = {
+    {"history_waiting", "rollcall_history_waiting",
+     "1 while this server has events that it has yet to save, otherwise 0.",
+     METRIC_MEMBER(struct history_values, is_waiting)},
+};
+const struct metric_table history_metrics = METRIC_TABLE(INFO_NOTIFY, rows);
+
+void history_collect(const struct history *h, bool is_leader, struct metric_sink *sink)
+{
+    const struct history_values values = {.is_waiting = is_leader && !is_saved(h)};
+    metrics_emit(sink, &history_metrics, &values);
 }

@@ -626,12 +626,10 @@ static void follow_instance(struct alert_tracker *tracker, struct occasion *o, c
 {
     if (!spec_is_from_consul(o->spec))
         track_allowance(&tracker->allowances, x, o->wall_us);
-    notice_instance(tracker, o, x, causes_alert_event(tracker, o, x));
-
-    const struct onset *onset = onset_find(tracker, o->name, o->spec->id);
-    if (x->is_removed && onset != NULL)
-        o->since_us = onset->since_us;
-    onset_follow_instance(tracker, o, x);
+    const struct onset previous = onset_follow_instance(tracker, o, x);
+    if (x->is_removed)
+        o->since_us = previous.since_us;
+    notice_instance(tracker, o, x, &previous, causes_alert_event(tracker, o, x));
 }
 
 void alert_tracker_change(struct alert_tracker *tracker, const struct registry_change *change, uint64_t wall_us)

@@ -104,13 +104,12 @@ static const char *health_name(const struct registry_change *x, const struct ons
     bool was_healthy = instance_state_is_healthy(x->old_state);
     if (was_healthy && x->new_state == STATE_CRITICAL)
         return NOTICE_FAILING;
-    bool was_failing = onset != NULL && onset->was_healthy;
-    if (was_failing && instance_state_is_healthy(x->new_state))
+    if (onset->was_healthy && instance_state_is_healthy(x->new_state))
         return NOTICE_RECOVERED;
     return NULL;
 }
 
-/* Returns the name of the notice for a change, or NULL if it needs none. `onset` is that from before the change. */
+/* Returns the name of the notice for a change, or NULL if it needs none. */
 static const char *name_of(const struct registry_change *x, const struct onset *onset, bool has_alert)
 {
     bool is_only_state = x->kind == CHANGE_STATE;
@@ -134,6 +133,8 @@ static const char *reason_of(const struct registry_change *x, const char *name, 
 {
     if (strcmp(name, NOTICE_SILENT) == 0)
         return "its client has stopped renewing it";
+    if (x->new_state == STATE_DRAINING)
+        return cstr_or_empty(drain_note_reason(instance_drain_note(x->instance)));
     bool is_unwell = x->new_state == STATE_CRITICAL || x->new_state == STATE_WARNING;
     return is_unwell && x->new_state != x->old_state && !x->is_removed ? change_health_reason(x, out) : "";
 }
@@ -153,19 +154,18 @@ static void write_instance_details(struct writer *w, const struct registry_chang
 }
 
 void notice_instance(struct alert_tracker *tracker, const struct occasion *o, const struct registry_change *x,
-                     bool has_alert)
+                     const struct onset *onset, bool has_alert)
 {
     char reason[CHECKS_REASON_MAX];
     if (x->is_quiet || !alert_history_is_loaded(tracker))
         return;
-    const struct onset *onset = onset_find(tracker, o->name, o->spec->id);
     const char *name = name_of(x, onset, has_alert);
     if (name == NULL)
         return;
 
     struct alert_event notice = {.number = instance_event_number(x->revision),
                                  .wall_us = o->wall_us,
-                                 .since_us = onset != NULL ? onset->since_us : 0,
+                                 .since_us = onset->since_us,
                                  .kind = NOTICE_INSTANCE,
                                  .service = o->name,
                                  .subject = o->spec->id,

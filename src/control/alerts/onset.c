@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "base/text/number.h"
 #include "base/xalloc.h"
 #include "control/alerts/notice.h"
@@ -13,11 +14,6 @@ static struct onset *find(const struct alert_tracker *tracker, const char *servi
         return NULL;
     uint64_t hash = recent_events_subject_hash(&tracker->history, service, id);
     return map_entry(map_first(&tracker->onsets, hash), offsetof(struct onset, node));
-}
-
-const struct onset *onset_find(const struct alert_tracker *tracker, const char *service, const char *id)
-{
-    return find(tracker, service, id);
 }
 
 static struct onset *set(struct alert_tracker *tracker, const char *service, const char *id, uint64_t since_us)
@@ -48,18 +44,19 @@ static bool prolongs_failure(enum instance_state state)
     return state == STATE_CRITICAL || state == STATE_STARTING || state == STATE_SUPPRESSED || state == STATE_LOST;
 }
 
-void onset_follow_instance(struct alert_tracker *tracker, const struct occasion *o, const struct registry_change *x)
+struct onset onset_follow_instance(struct alert_tracker *tracker, const struct occasion *o,
+                                   const struct registry_change *x)
 {
-    const char *service = o->name, *id = o->spec->id;
-    if (x->is_removed || !prolongs_failure(x->new_state)) {
-        forget(tracker, service, id);
-        return;
-    }
-
+    const struct onset *known = find(tracker, o->name, o->spec->id);
+    const struct onset previous = known != NULL ? *known : (struct onset){.since_us = 0};
     bool is_only_loaded = x->is_quiet && x->old_state == STATE_NONE;
     bool has_just_failed = x->new_state == STATE_CRITICAL && x->old_state != STATE_CRITICAL && !is_only_loaded;
-    if (has_just_failed && find(tracker, service, id) == NULL)
-        set(tracker, service, id, o->wall_us)->was_healthy = instance_state_is_healthy(x->old_state);
+
+    if (x->is_removed || !prolongs_failure(x->new_state))
+        forget(tracker, o->name, o->spec->id);
+    else if (has_just_failed && known == NULL)
+        set(tracker, o->name, o->spec->id, o->wall_us)->was_healthy = instance_state_is_healthy(x->old_state);
+    return previous;
 }
 
 /* ── services ── */
@@ -130,8 +127,11 @@ void onset_recall(struct alert_tracker *tracker, const struct alert_event *saved
     struct alert *alert = alerts_find(&tracker->alerts, saved->service, saved->subject);
     if (!is_raised(alert) || alert_kind_is_notice(saved->kind))
         return;
-    bool is_same_failure = alert_kind_is_failure(saved->kind); /* After a recovery, the alert is about a later one. */
-    alert->began_us = is_same_failure ? alert_event_onset(saved) : alert->newest->event.wall_us;
+    uint64_t raised_us = alert->newest->event.wall_us;
+    if (alert_kind_is_failure(saved->kind))
+        alert->began_us = alert_event_onset(saved);
+    else if (saved->wall_us < raised_us) /* The alert is about a later failure than that which has ended. */
+        alert->began_us = MAX(alert->began_us, alert_event_onset(&alert->newest->event));
 }
 
 uint64_t alert_failing_since(const struct alert_tracker *tracker, const struct instance *i)

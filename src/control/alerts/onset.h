@@ -16,10 +16,9 @@ struct onset {
     bool was_healthy; /* Otherwise the instance has been starting. */
 };
 
-/* Returns the onset of an instance's failure or, if `id` is NULL, of a service's outage. May return NULL. */
-const struct onset *onset_find(const struct alert_tracker *tracker, const char *service, const char *id);
-/* Begins or ends the failure of the changed instance. */
-void onset_follow_instance(struct alert_tracker *tracker, const struct occasion *o, const struct registry_change *x);
+/* Begins or ends the failure of the changed instance. Returns the onset from before the change, or a zeroed one. */
+struct onset onset_follow_instance(struct alert_tracker *tracker, const struct occasion *o,
+                                   const struct registry_change *x);
 
 /* Returns true if the service has no healthy instance, but has one that should become healthy. */
 bool onset_may_be_outage(const struct service *s);

@@ -110,7 +110,7 @@ static struct recent_entry *find_copy(struct recent_events *recent, const struct
     return closest;
 }
 
-uint64_t recent_events_claim(struct recent_events *recent, const struct alert_event *event)
+const struct alert_event *recent_events_claim(struct recent_events *recent, const struct alert_event *event)
 {
     /* A notice follows from a change. An alert may follow from a timer, and thus at a later revision on this node. */
     uint64_t earliest_us = UINT64_MAX;
@@ -119,7 +119,7 @@ uint64_t recent_events_claim(struct recent_events *recent, const struct alert_ev
     bool may_be_older = recent->awaited_us >= earliest_us;
     uint32_t first = may_be_older ? 0 : recent_events_index(recent, event->number - 1);
     if (first == recent->n)
-        return 0;
+        return NULL;
 
     uint64_t subject_hash = recent_events_subject_hash(recent, event->service, event->subject);
     for (uint32_t i = first; i < recent->n; i++) {
@@ -130,10 +130,10 @@ uint64_t recent_events_claim(struct recent_events *recent, const struct alert_ev
         bool is_recent = saved->number >= event->number || saved->wall_us >= earliest_us;
         if (is_recent && say_the_same(saved, event)) {
             entry->is_awaited = false;
-            return entry->number;
+            return saved;
         }
     }
-    return 0;
+    return NULL;
 }
 
 /* ── adding ── */
@@ -179,7 +179,6 @@ static uint32_t insert(struct recent_events *recent, struct recent_entry entry)
         recent->entries[i].chunk = NO_CHUNK; /* The store must not keep two events with one number. */
     }
     recent->last = MAX(recent->last, recent->entries[recent->n - 1].number);
-    recent->has_unsaved_changes = true;
     return at;
 }
 
@@ -237,5 +236,6 @@ const struct alert_event *recent_events_merge(struct recent_events *recent, cons
         remove_entry(recent, copy);
 
     uint32_t at = insert(recent, entry);
+    recent->is_rearranged = true;
     return is_latest_of_service(recent, at) ? recent_events_at(recent, at) : NULL;
 }

@@ -31,7 +31,8 @@ struct recent_events {
     uint64_t began_us;   /* When the history began, or 0 before it is loaded. */
     uint64_t dropped_us; /* The time of the newest event that was dropped, or 0. */
     uint64_t awaited_us; /* The time of the newest awaited event, or 0. */
-    bool has_unsaved_changes;
+    bool is_rearranged;  /* Since the last write, more has happened than that events were appended. */
+    bool was_paused;     /* The store has the mark of history_pause, so it may lack any event until now. */
 };
 
 /* Prepares a zeroed struct for `cap` slots, at least one. */
@@ -40,9 +41,9 @@ void recent_events_fini(struct recent_events *recent);
 
 /* Appends a record whose number is above recent->last, and takes a reference to it. */
 void recent_events_append(struct recent_events *recent, struct alert_record *r);
-/* Returns the number under which the leader has already saved an event that this node has just derived, or 0.
+/* Returns the copy that the leader has already saved of an event that this node has just derived, or NULL.
  * event->number is the lowest that its revision allows. */
-uint64_t recent_events_claim(struct recent_events *recent, const struct alert_event *event);
+const struct alert_event *recent_events_claim(struct recent_events *recent, const struct alert_event *event);
 
 /* Where a saved event comes from. */
 struct saved_origin {

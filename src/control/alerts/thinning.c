@@ -172,4 +172,5 @@ void recent_events_make_room(struct recent_events *recent)
         if (recent->entries[i].record != NULL)
             recent->entries[n_kept++] = recent->entries[i];
     recent->n = n_kept;
+    recent->is_rearranged = true;
 }

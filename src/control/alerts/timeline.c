@@ -8,9 +8,13 @@
 struct alert_record *alert_history_add(struct alert_tracker *tracker, struct alert_event *event,
                                        struct instance_spec *spec)
 {
-    uint64_t saved_number = recent_events_claim(&tracker->history, event);
-    if (saved_number != 0) {
-        event->number = saved_number;
+    const struct alert_event *saved = recent_events_claim(&tracker->history, event);
+    if (saved != NULL) {
+        event->number = saved->number;
+        event->wall_us = saved->wall_us;
+        if (saved->since_us != 0)
+            event->since_us = saved->since_us;
+        onset_recall(tracker, event); /* When the copy came, the registry did not have the failure yet. */
         return alert_record_new(event, spec);
     }
 

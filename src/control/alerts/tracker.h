@@ -87,17 +87,17 @@ static inline bool alert_history_is_loaded(const struct alert_tracker *tracker)
 {
     return tracker->is_recalled;
 }
-/* Adds the event to the history, unless the leader has already saved it. Sets its number, which the caller has set to
- * the lowest one of its revision. Returns a new reference to a record of it. */
+/* Adds the event to the history, or gives it the times of the copy that the leader has already saved. Sets its number,
+ * which the caller has set to the lowest one of its revision. Returns a new reference to a record of it. */
 struct alert_record *alert_history_add(struct alert_tracker *tracker, struct alert_event *event,
                                        struct instance_spec *spec);
 
 /* notice.c */
 
-/* Adds a change of an instance to the history, unless an alert event tells all of it (`has_alert`). Call it before the
- * alerts and the onsets follow the change. */
+/* Adds a change of an instance to the history, unless an alert event tells all of it (`has_alert`). `onset` is that of
+ * the instance's failure before the change, or zeroed. Call it before the alerts follow the change. */
 void notice_instance(struct alert_tracker *tracker, const struct occasion *o, const struct registry_change *x,
-                     bool has_alert);
+                     const struct onset *onset, bool has_alert);
 
 /* host_alert.c */
 

@@ -71,7 +71,7 @@ struct lifecycle {
 struct cluster_role {
     bool is_joining;    /* This node has not loaded the registry yet. Always false on a standalone server. */
     bool is_leader;     /* Always true on a standalone server. */
-    bool is_near_quota; /* An etcd member will soon reject writes for lack of space. */
+    bool is_near_quota; /* An etcd member has too little space left for the history. */
 };
 
 /* What a module can ask of the daemon. */

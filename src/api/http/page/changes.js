@@ -20,7 +20,7 @@ function what_happened(e) {
   if (e.event === "state") return e.old ? `${e.old} → ${e.state}` : e.state
   if (e.event === "tags") return e.check_tags ? `tagged ${e.check_tags.replaceAll(",", ", ")}` : "untagged"
   const name = e.event.replace("_", " ")
-  if (typeof e.duration_ms === "number") return `${name} after ${duration(e.duration_ms)}`
+  if (typeof e.duration_ms === "number") return `${name} after ${duration(e.duration_ms - e.duration_ms % 1000)}`
   if (e.time_us - e.since_us >= LATE_US) return `${name} since ${time_text(e.since_us / 1000)}`
   const is_registration = e.event === "registered" || e.event === "replaced"
   return is_registration ? `${name}, ${e.state}` : name

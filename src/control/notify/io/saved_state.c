@@ -20,9 +20,14 @@
 
 _Static_assert(HISTORY_CHUNK <= NOTIFY_VALUE_MAX && SAVED_VALUE_MAX <= KV_VALUE_MAX, "a saved value must fit");
 
+static bool is_history(const char *key)
+{
+    return kv_is_history(key) || strcmp(key, HISTORY_PAUSE_KEY) == 0;
+}
+
 static bool is_alert_state(const char *key)
 {
-    return kv_is_history(key) || ascii_has_prefix(key, NOTIFY_STATE_KEY);
+    return is_history(key) || ascii_has_prefix(key, NOTIFY_STATE_KEY);
 }
 
 void alerting_save(void *arg, const char *key, const void *value, size_t len)
@@ -102,7 +107,7 @@ static void follow_history(struct alerting *n, const char *key, const char *valu
 
 void alerting_load_value(struct alerting *n, const char *key, const void *value, size_t len)
 {
-    if (kv_is_history(key))
+    if (is_history(key))
         follow_history(n, key, value, len);
     else if (ascii_has_prefix(key, NOTIFY_SILENCE_KEY))
         load_silence(n, key, value, len);

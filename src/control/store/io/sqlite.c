@@ -202,10 +202,13 @@ static bool hold_back_history(struct sqlite_store *s)
 
     bool is_short = !sqlite_file_reserve(s->file);
     pthread_mutex_lock(&s->lock);
+    bool has_changed = s->status.is_short != is_short;
     s->status.is_short = is_short;
     kv_merge_older(is_short ? &s->kv_pending : &s->kv_in_flight, &held);
     pthread_mutex_unlock(&s->lock);
     kv_fini(&held);
+    if (has_changed)
+        s->wake(s->wake_arg);
     return is_short;
 }
 

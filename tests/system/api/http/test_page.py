@@ -245,10 +245,12 @@ def test_changes_are_the_lines_of_events_newest_first(page):
         page.call("REGISTER", "web", "10.0.0.5", 80, "ID", one, "CHECK", "ttl 1h initial=passing")
     for line in ("REPORT web a CRITICAL <full>", "REPORT web a PASSING", "DRAIN web b", "DEREGISTER web b"):
         page.call(*line.split())
+    reason = "ttl 1h initial=passing: <full>"
     expected = ["web b deregistered", "web b passing → draining", "web a passing after N s", "web a critical → passing",
-                "web a critical ttl 1h: <full>", "web a passing → critical ttl 1h: <full>",
+                f"web a critical {reason}", f"web a passing → critical {reason}",
                 "web b registered, passing", "web a registered, passing"]
-    b.wait(lambda: [re.sub(r"\d+ s", "N s", row) for row in changes(b)] == expected)
+    b.wait(lambda: len(changes(b)) >= len(expected))
+    assert [re.sub(r"\d+ s", "N s", row) for row in changes(b)] == expected
     assert len(page.cli("events").stdout.splitlines()) == len(expected)
 
 

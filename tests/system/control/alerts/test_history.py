@@ -1,8 +1,10 @@
 """`rollcall events` says what failed first, for how long, and who changed what, also after a restart or a flood.
 tests/sim/test_durations.c compares the times with random schedules."""
 
+import contextlib
 import json
 import os
+import pathlib
 import re
 import socket
 import subprocess
@@ -42,7 +44,8 @@ def sent(nodes):
         if os.path.exists(node.path("sent")):
             with open(node.path("sent"), encoding="utf-8") as f:
                 texts.append(f.read())
-    return [e for message in json.loads("[" + "".join(texts).replace("}{", "},{") + "]") for e in message["events"]]
+    messages = json.loads("[" + "".join(texts).replace("}{", "},{") + "]")  # tee concatenates them
+    return [e for message in messages for e in message["events"]]
 
 
 class Site:
@@ -115,9 +118,9 @@ def test_times_count_from_the_failure_also_across_a_restart(site):
     assert up["duration_ms"] == passing["duration_ms"] >= 27000
     assert abs(up["since_us"] - failing["time_us"]) < SECOND_US
     wait_until(lambda: any(e["event"] == "service_up" for e in sent(site.nodes)), 30)
-    messages = [e for e in sent(site.nodes) if e["service"] == "db"]
-    assert sorted(e["event"] for e in messages) == ["critical", "passing", "service_down", "service_up"]
-    assert all(abs(e["since_us"] - failing["time_us"]) < SECOND_US for e in messages)
+    told = [e for e in sent(site.nodes) if e["service"] == "db"]
+    assert sorted(e["event"] for e in told) == ["critical", "passing", "service_down", "service_up"]
+    assert all(abs(e["since_us"] - failing["time_us"]) < SECOND_US for e in told)
 
 
 def test_short_failure_is_recorded_without_an_alert(server):
@@ -132,6 +135,18 @@ def test_short_failure_is_recorded_without_an_alert(server):
     assert re.search(r"  notice    failing       db a  http.*503", failing)
     assert re.search(r"  notice    recovered     db a  after \d", recovered)
     assert s.call("EVENTS") == [] and sent([s]) == []
+
+
+def test_restart_repeats_no_recovery_whose_alert_was_never_sent(server):
+    s = server(config=NOTIFIER.replace("group_wait = 0", ""), options=SQLITE)
+    s.call("REGISTER", "web", "10.0.0.1", 0, "ID", "a", "TTL", 0, "CHECK", "ttl 1h initial=passing")
+    s.call("REPORT", "web", "a", "CRITICAL")
+    wait_until(lambda: b"all/notify/ops" in pathlib.Path(s.path("registry.db-wal")).read_bytes())
+    s.call("REPORT", "web", "a", "PASSING")
+    s.cli("drain", "web", "a", "--force", "--reason", "new disk")
+    before = events(s)
+    assert events(s.restart()) == before
+    assert before[-1]["reason"] == "new disk"
 
 
 def test_changes_and_their_authors_outlast_a_crash_and_are_the_same_at_every_node(site):
@@ -305,34 +320,37 @@ def disk(tmp_path):
 def test_history_takes_no_room_from_registrations_on_a_full_disk(server, disk):
     s = server(options={**SQLITE, "store.path": f"{disk}/registry.db"})
     assert register_many(s, 1000, 10, "TTL", "1h") == 0
-    with open(disk / "filler", "wb") as filler:
-        room = os.statvfs(disk)
-        os.posix_fallocate(filler.fileno(), 0, room.f_bavail * room.f_frsize)
+    with open(disk / "filler", "wb", buffering=0) as filler, contextlib.suppress(OSError):
+        while filler.write(bytes(4096)) > 0:
+            pass
 
     for weight in range(2, 6):
         assert register_many(s, 1000, 10, "TTL", "1s", "WEIGHT", weight) == 0
     wait_until(lambda: s.redis().info("registry")["instances"] == 0)
     assert register_many(s, 1000, 10, "TTL", "1h") == 0
-    assert "store_failing" not in s.log()
+    assert "store_failing" not in s.log() and "event=history_paused" in s.log()
 
     s.call("DEREGISTER", "s0", "i0")
+    assert s.redis().info("notify")["history_waiting"] == 1
     os.unlink(disk / "filler")
     wait_until(lambda: any(b"event=deregistered" in path.read_bytes() for path in disk.iterdir()), what="it is saved")
-    assert named(s.restart(), "deregistered")
+    [deregistered] = named(s.restart(), "deregistered")
+    assert s.cli("events", "--since", deregistered["time_us"]).stderr == ""
 
 
 @pytest.mark.extended
-def test_history_is_not_saved_while_etcd_is_nearly_full(cluster):
-    c = cluster(nodes=0, options={"etcd.quota": "1m"})
-    c.etcd.ctl("put", "/ballast", "x" * 100000)
-    for n in range(9):
-        c.etcd.ctl("put", f"/ballast{n}", "x" * 100000)
+def test_history_is_not_saved_while_etcd_is_nearly_full_and_says_so(cluster):
+    c = cluster(nodes=0, options={"etcd.quota": "30m"})
     node = c.add_leader("a")
-    wait_until(lambda: any(e["id"] == "etcd storage" for e in named(node, "degraded")), 30)
+    node.wait_log("event=history_paused")
     node.cli("register", "web", "10.0.0.1", "0", "--id", "a")
-    assert story(node, "web") == ["registered a"]
+    [registered] = named(node, "registered")
     node.stop()
     assert "event=registered" not in c.etcd.ctl("get", "--prefix", "/rollcall/state/history/")
+
+    roomy = c.add_leader("b", options={"etcd.quota": "2g"})
+    wait_until(lambda: "/rollcall/state/history-paused" not in c.etcd.keys())
+    assert "complete only from" in roomy.restart().cli("events", "--since", registered["time_us"]).stderr
 
 
 @pytest.mark.seconds(120)

@@ -307,6 +307,20 @@ static void failure_does_not_outlast_its_recovery(void **state)
     }
 }
 
+/* The table has evicted that alert, and a message has counted it. It would be counted again. */
+static void restart_raises_no_alert_that_a_full_table_has_no_room_for(void **state)
+{
+    char id[16];
+    restore(1, ALERT_EXPIRED, "evicted", 0);
+    for (unsigned i = 0; i < ALERTS_MAX; i++) {
+        snprintf(id, sizeof(id), "i%u", i);
+        const struct alert_event saved = {.kind = ALERT_EXPIRED, .service = "web", .subject = id};
+        alert_tracker_restore(events, &saved, now.wall_us, SEVERITY_WARNING);
+    }
+    alert_tracker_recall(events, now.wall_us);
+    assert_null(alert_latest(events, "evicted", "a"));
+}
+
 static void malformed_entries_are_skipped(void **state)
 {
     static const char text[] =
@@ -356,6 +370,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(chunk_that_the_store_has_lost_is_saved_again, setup, teardown),
         cmocka_unit_test_setup_teardown(floods_displace_only_themselves, setup, teardown),
         cmocka_unit_test_setup_teardown(failure_does_not_outlast_its_recovery, setup, teardown),
+        cmocka_unit_test_setup_teardown(restart_raises_no_alert_that_a_full_table_has_no_room_for, setup, teardown),
         cmocka_unit_test_setup_teardown(malformed_entries_are_skipped, setup, teardown),
         cmocka_unit_test_setup_teardown(lost_instance_keeps_its_address_and_author, setup, teardown),
     };
