@@ -31,6 +31,7 @@ libcluster_a_SOURCES = \
 	src/cluster/membership/outage.c \
 	src/cluster/membership/private.h \
 	src/cluster/membership/session.c \
+	src/cluster/membership/staleness.c \
 	src/cluster/membership/timing.c \
 	src/cluster/store/adopt.c \
 	src/cluster/store/audit.c \

@@ -150,7 +150,7 @@ void ns_address_choose(const char *own_offer, const struct node_list *nodes, str
 
     char best = own_offer[0];
     for (const struct node_info *node = nodes->self->next; node != NULL; node = node->next)
-        if (node->is_live && node->ns_offer[0] != '\0')
+        if (node_info_is_usable(node) && node->ns_offer[0] != '\0')
             best = MIN(best, node->ns_offer[0]);
 
     struct candidate chosen[SERVERS_MAX] = {0};
@@ -158,7 +158,7 @@ void ns_address_choose(const char *own_offer, const struct node_list *nodes, str
         const char *offer = node == nodes->self ? own_offer : node->ns_offer;
         /* A hash spreads the choice over sites whose nodes have similar names. */
         uint32_t order = (uint32_t)hash_text(node->name, 0);
-        if (!node->is_live && node != nodes->self)
+        if (!node_info_is_usable(node) && node != nodes->self) /* A stale node may be the last one. */
             continue;
         if (offer[0] == best)
             consider(chosen, (struct candidate){order, offer});

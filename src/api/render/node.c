@@ -7,17 +7,20 @@
 #include "platform/config/digest.h"
 #include "api/render/render.h"
 
-/* Returns "live" for a node with an etcd session. One without is "disconnected" until it is declared "down". A
- * node that is being removed on purpose is "leaving". */
+/* Returns "live" for a node with an etcd session, unless it is "stale" or "unreachable": no session ends while etcd is
+ * down. One without is "disconnected" until it is declared "down". A node that is being removed on purpose is
+ * "leaving". */
 static const char *state_name(const struct node_info *node, const struct node_report *report)
 {
     bool has_session = report->address != NULL;
 
     if (report->is_forgotten)
         return "leaving";
-    if (has_session)
-        return "live";
-    return node->is_down ? "down" : "disconnected";
+    if (!has_session)
+        return node->is_down ? "down" : "disconnected";
+    if (report->is_stale)
+        return "stale";
+    return report->is_unreachable ? "unreachable" : "live";
 }
 
 /* ── settings that should agree ── */

@@ -114,6 +114,14 @@ static bool look_up_service_name(struct command_call *call, const char *text, st
     return command_authorize(call, RIGHT_READ, match->service_label);
 }
 
+/* Returns true if this node is stale, and has reason to think that another is not. */
+static bool is_left_behind(const struct node_list *nodes)
+{
+    struct node_report own;
+    (void)nodes->report(nodes, nodes->self, &own);
+    return own.is_stale && !nodes->is_outage_shared;
+}
+
 /* An isolated node cannot tell whether it is cut off or the only survivor. An error would leave a survivor's callers
  * without any list, so it replies and then closes the connection. The next one may reach a node that knows more. */
 static bool should_try_another_node(struct command_call *call)
@@ -122,7 +130,9 @@ static bool should_try_another_node(struct command_call *call)
     uint64_t now_ms = call->server->time->mono_ms;
     if (call->client->first_resolve_ms == 0)
         call->client->first_resolve_ms = now_ms;
-    return nodes != NULL && nodes->is_isolated && now_ms - call->client->first_resolve_ms >= RECONNECT_MIN_MS;
+    if (nodes == NULL || now_ms - call->client->first_resolve_ms < RECONNECT_MIN_MS)
+        return false;
+    return nodes->is_isolated || is_left_behind(nodes);
 }
 
 /* RESOLVE <name>: replies with the address, port, ID and weight of each instance that the name has in DNS for this

@@ -21,7 +21,7 @@
 
 const char *const peer_kind_names[PEER_KINDS] = {"",        "PROBE",  "TAKEOVER",  "VERDICT", "STATE",
                                                  "PING",    "FAILED", "FINDRELAY", "WATCH",   "RANGE",
-                                                 "RELAYED", "HEARD",  "SUSPICION"};
+                                                 "RELAYED", "HEARD",  "SUSPICION", "STALE"};
 
 void proxy_write_node(struct buf *out, const char *own_name, const char *token)
 {

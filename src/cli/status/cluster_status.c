@@ -100,6 +100,24 @@ static void warn_member(const char *info, const char *member, cluster_warning_fn
     callback(arg, text);
 }
 
+/* A node that lacks etcd itself has a warning about that, which covers the others. */
+static void warn_stale_nodes(const char *info, cluster_warning_fn *callback, void *arg)
+{
+    char node[MEMBER_MAX], name[INFO_ITEM_TEXT_MAX], text[WARNING_MAX];
+    if (server_info_number(info, "fresh") != 1)
+        return;
+
+    for (unsigned i = 0; server_info_row(info, "node", i, node, sizeof(node)); i++) {
+        if (info_item_number(node, "stale") == 0)
+            continue;
+        snprintf(text, sizeof(text),
+                 "node %s is stale, because it receives no changes from etcd; check etcd on its host, and the path to "
+                 "it, also with large packets",
+                 info_item_text(node, "name", name));
+        callback(arg, text);
+    }
+}
+
 void cluster_summary_warn(const char *info, cluster_warning_fn *callback, void *arg)
 {
     /* Each of these fields reports a fault unless it is empty. Its value goes between the two texts. */
@@ -118,6 +136,8 @@ void cluster_summary_warn(const char *info, cluster_warning_fn *callback, void *
         if (value[0] != '\0')
             callback(arg, text);
     }
+
+    warn_stale_nodes(info, callback, arg);
 
     server_info_field(info, "compact_seconds", value, sizeof(value));
     if (strcmp(value, "0") == 0)

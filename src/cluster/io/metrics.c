@@ -21,8 +21,9 @@ static void emit_nodes(const void *values, struct metric_sink *sink)
     struct cluster_node n;
     const void *at = NULL;
     for (size_t i = 0; cluster_node_next(v->cluster, &at, &n); i++)
-        metric_field(sink, LOG_NUM(i), "name=%s,address=%s,live=%d,leader=%d,self=%d,instances=%" PRIu64, n.name,
-                     n.address, n.is_live, n.is_leader, n.is_self, n.n_instances);
+        metric_field(sink, LOG_NUM(i),
+                     "name=%s,address=%s,live=%d,leader=%d,self=%d,instances=%" PRIu64 ",stale=%d,unreachable=%d",
+                     n.name, n.address, n.is_live, n.is_leader, n.is_self, n.n_instances, n.is_stale, n.is_unreachable);
 }
 
 static void emit_members(const void *values, struct metric_sink *sink)
@@ -56,9 +57,10 @@ static const struct metric rows[] = {
     {"compact_seconds", NULL, "Value of [etcd] compact.", AT(compact_s)},
     {"compaction_failing", NULL, "On the leader, why the latest compaction failed, or empty.", AT(compaction_error)},
     {"partition", NULL, "A live node or a healthy instance that this node cannot reach, or empty.", AT(partition)},
-    {"node<n>", NULL, "One line per node: name, address, live, leader, self and instances.", .emit = emit_nodes},
+    {"node<n>", NULL, "One line per node: name, address, live, leader, self, instances, stale and unreachable.",
+     .emit = emit_nodes},
     {"nodes", NULL, "Known cluster nodes.", AT(nodes)},
-    {NULL, "rollcall_cluster_nodes", "Live cluster nodes.", AT(live_nodes)},
+    {NULL, "rollcall_cluster_nodes", "Cluster nodes that have an etcd session and respond.", AT(live_nodes)},
     {"member<n>", NULL, "One line per etcd member, with its endpoint, version, size and status.", .emit = emit_members},
     {"members", NULL, "Known etcd members.", AT(members)},
     {"members_failing", "rollcall_cluster_etcd_members_failing", "etcd members that did not respond to the last poll.",
@@ -99,7 +101,7 @@ void node_collect(const struct local_node *n, struct metric_sink *sink)
     const void *cursor = NULL;
     while (cluster_node_next(n->cluster, &cursor, &node)) {
         v.nodes++;
-        if (node.is_live)
+        if (node.is_live && !node.is_unreachable)
             v.live_nodes++;
     }
 

@@ -66,8 +66,9 @@ static void end_search(struct local_node *n)
     n->reporter.probe_ms = n->time->mono_ms + PROBE_INTERVAL_MS;
 }
 
-/* Receives the outcome of a probe of a candidate. If that node has replied, even with an error, it reports the outage
- * through its notifiers. The search continues with the next candidate while this node has others. */
+/* Receives the outcome of a probe of a candidate. If that node has replied, even with an error, it reports through its
+ * notifiers: the outage if it shares that, and otherwise this node (check_node). The search continues with the next
+ * candidate while this node has others. */
 static void on_probe_reply(void *arg, int code, uint32_t lease_ms, const char *text)
 {
     struct local_node *n = arg;
@@ -209,11 +210,15 @@ static void check_node(struct local_node *n, const struct cluster_node *node)
             return;
         condition.reason = "the node left the cluster or its etcd session expired";
         condition.age_ms = node->absent_ms;
+    } else if (node->is_live && node->is_stale) {
+        if (!node->is_given_up) /* It may only be the last to resume after an outage. */
+            return;
+        condition.reason = "the node serves stale data, because it receives no changes from etcd";
     }
     alerting_report(n->late.alerting, &condition);
 }
 
-/* Raises an alert for each listed node without a session, and resolves that of each live or forgotten node. */
+/* Raises an alert for each listed node that has no session or stays stale, and resolves those of the others. */
 static void check_nodes(struct local_node *n)
 {
     struct cluster_node node;

@@ -168,12 +168,12 @@ static bool conclude(struct membership *m, struct node *n)
 static void monitor(struct membership *m, struct node *n, uint64_t watched)
 {
     struct heartbeat *beat = &n->heartbeat;
-    bool is_watched = is_in_ring(n) && distance(m, n) <= watched;
+    beat->is_watched = is_in_ring(n) && distance(m, n) <= watched;
     bool is_reported = is_in_ring(n) && m->ctx->now_ms < beat->reported_until_ms;
-    if (is_watched && beat->needs_report)
+    if (beat->is_watched && beat->needs_report)
         report_failure(m, n);
     beat->needs_report = false;
-    if (is_watched || is_reported) {
+    if (beat->is_watched || is_reported) {
         ping_if_due(m, n);
     } else {
         beat->has_failed = false;
@@ -189,6 +189,12 @@ static bool hears_peer(const struct membership *m)
         if (m->ctx->now_ms < n->heartbeat.heard_until_ms)
             return true;
     return false;
+}
+
+bool node_is_unreachable(const struct node *n)
+{
+    /* A single ping may have met a pause, or a process that is being replaced. */
+    return n->heartbeat.has_failed && n->membership->ctx->now_ms >= n->heartbeat.failing_since_ms + REPORT_MS;
 }
 
 bool heartbeat_is_isolated(const struct membership *m)

@@ -1,5 +1,6 @@
 /* Elects the leader of the cluster through a key in etcd. Any node that finds no `leader` key tries to create it. The
- * key is attached to that node's session and expires with it. */
+ * key is attached to that node's session and expires with it. A leader that stays stale would see no failure, so its
+ * key is overwritten. Its writes compare the key's revision, and fail from then on. */
 #include "cluster/membership/private.h"
 
 #include <string.h>
@@ -94,7 +95,8 @@ void leader_begin(struct membership *m)
     struct leader *l = &m->leader;
     if (leader_is_self(m))
         retry_reset(&l->retry);
-    if (l->node != NULL || l->is_campaigning)
+    bool has_leader = l->node != NULL && !node_is_given_up(l->node);
+    if (has_leader || l->is_campaigning)
         return;
     if (context_due_or_schedule(m->ctx, l->retry.at_ms))
         campaign(m);

@@ -1,5 +1,5 @@
 /* Makes this cluster node take over the instances of nodes whose etcd session has ended. Such an instance is an orphan:
- * its owner no longer has a node key (rule 7 in docs/design/lease-protocol.md).
+ * its owner no longer has a node key, or stays stale (rule 7 in docs/design/lease-protocol.md).
  *
  * Each live node scans the orphans every ROUND_MS and adopts those for which it ranks first by rendezvous hashing.
  * Lower-ranked nodes follow in later rounds, so a failing node does not block adoption. They keep waiting while a
@@ -44,12 +44,14 @@ static bool ranks_first(const struct cluster_store *s, const struct node *owner,
     return true;
 }
 
-/* Returns the time from which the node that is first in line may adopt the instances of `owner`, which has no session.
+/* Returns the time from which the node that is first in line may adopt the instances of `owner`.
  * If `owner` is down, this is the end of its grace period. Otherwise it is the end of its session, postponed after an
  * etcd outage so that the owner has time to return. */
 static uint64_t orphaned_ms(const struct cluster_store *s, const struct node *owner)
 {
     const struct node *self = s->keys.self->node;
+    if (node_has_session(owner))
+        return node_given_up_ms(owner);
     if (owner->info.is_down)
         return owner->grace_from_ms + s->ctx->options.grace_ms;
     uint64_t since_ms = owner->dead_ms;
@@ -144,11 +146,12 @@ static bool is_abandoned(const struct cluster_store *s, const struct key *k)
 {
     if (k->owner == s->keys.self || k->is_lost)
         return false;
-    return k->binding != KEY_MOVABLE && k->owner->node->is_forgotten;
+    const struct node *owner = k->owner->node;
+    return k->binding != KEY_MOVABLE && owner->is_forgotten && !node_has_session(owner);
 }
 
 /* Returns true if this node should write the instance now: to restore it after an etcd restore has lost it (is_lost),
- * to adopt it, to make it critical, or to delete it. Its owner is this node or has no session. */
+ * to adopt it, to make it critical, or to delete it. Its owner is this node, has no session or is given up. */
 static bool should_adopt(const struct cluster_store *s, const struct key *k)
 {
     if (write_find(s, k->path) != NULL)
@@ -259,7 +262,7 @@ void adopt_begin(struct cluster_store *s)
         if (owner == s->keys.self) {
             if (s->keys.n_lost > 0)
                 scan_orphans(s, owner, &budget);
-        } else if (node_has_session(owner->node)) {
+        } else if (node_has_session(owner->node) && !node_is_given_up(owner->node)) {
             rebalance_imported(s, owner);
         } else {
             scan_orphans(s, owner, &budget);

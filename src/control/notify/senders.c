@@ -88,14 +88,15 @@ bool senders_has_notifier(const struct senders *s, const char *id)
 }
 
 /* Returns true if `other` comes before this node, which does not lead. During an etcd outage, the last leader stays
- * first, as the other nodes assume. A node comes last without a session, and if it is isolated, because it may then
- * take working services for dead. */
+ * first, as the other nodes assume. A node comes last without a session or with old data, and if it is isolated,
+ * because it may then take working services for dead. */
 static bool precedes_self(const struct node_list *nodes, const struct node_info *other)
 {
     struct node_report own, report;
     (void)nodes->report(nodes, nodes->self, &own);
     (void)nodes->report(nodes, other, &report);
-    if (report.address == NULL) /* It has no session. */
+    bool has_session = report.address != NULL;
+    if (!has_session || other->is_behind)
         return false;
     if (own.address == NULL || nodes->is_isolated)
         return true;

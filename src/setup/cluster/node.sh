@@ -90,7 +90,7 @@ own_node_state() {
 node_is_ready() {
     local node_state
     node_state=$(own_node_state) || return
-    [ "$node_state" = live ] || fail "it has not joined yet"
+    [[ $node_state = live || $node_state = stale ]] || fail "it has not joined yet"
 }
 
 wait_for_node() { retry 60 "use this host's node; see sudo journalctl -u rollcalld" node_is_ready; }

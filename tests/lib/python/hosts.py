@@ -155,7 +155,14 @@ class Hosts:
     def _queue(self, number, *words):
         self[number].run("tc", "qdisc", "replace", "dev", "eth0", "root", *words)
 
+    def drop_large_packets(self, number):
+        """Drops the packets above 1,400 bytes on their way to the host, as a tunnel with a wrong MTU does."""
+        self.hub.run("tc", "qdisc", "replace", "dev", self.port(number), "root", "tbf", "rate", "100mbit",
+                     "burst", "1400", "limit", "1000000")
+
     def calm(self, number):
+        with contextlib.suppress(OSError):
+            self.hub.run("tc", "qdisc", "delete", "dev", self.port(number), "root")
         with contextlib.suppress(OSError):  # The host may have no qdisc to delete.
             self[number].run("tc", "qdisc", "delete", "dev", "eth0", "root")
 

@@ -295,7 +295,7 @@ const struct api_type api_native_types[] = {
     {"Node", .members = API_MEMBERS(
         {"name", "string", NULL},
         {"address", "null or string", NULL},
-        {"state", "one of live disconnected down leaving", NULL},
+        {"state", "one of live stale unreachable disconnected down leaving", NULL},
         {"silent_since_us", "optional integer", "When its etcd session ended. " TIME},
         {"leader self", "boolean", NULL},
         {"instances", "integer", NULL},

@@ -470,6 +470,11 @@ def test_cluster_state(cluster, chromium):
     chromium.wait(lambda: chromium.texts("#cluster li") == ["n0 live", "n1 live"])
     c[1].stop()
     chromium.wait(lambda: chromium.texts("#cluster h2") == ["Cluster: 1 of 2 nodes live"])
+    c[1].start()
+    chromium.wait(lambda: chromium.texts("#cluster li") == ["n0 live", "n1 live"])
+    c.etcd.stop()
+    c[1].kill()
+    chromium.wait(lambda: chromium.texts("#cluster li") == ["n0 stale", "n1 unreachable"], 30)
 
 
 def test_regions_and_spillover_are_shown(server, chromium):

@@ -1,0 +1,138 @@
+"""Every node knows of one that serves old data or has died, also while etcd still has its session."""
+
+import json
+import pathlib
+import re
+
+import pytest
+
+import hosts
+from cluster import Cluster
+from resp_client import RespClient
+from waiting import stays, wait_until
+
+pytestmark = pytest.mark.seconds(180)
+
+NOTIFIER = "[notify ops]\ntype = exec\ncommand = /usr/bin/tee -a {directory}/sent\n"
+PROMISED_S = 90
+
+
+@pytest.fixture
+def site(request):
+    """Starts etcd on three hosts. The test runs on a fourth, and starts the nodes with start_nodes."""
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    network = hosts.Hosts(4)
+    with network[3]:
+        c = Cluster(nodes=0, hosts=network.hosts[:3])
+        c.network = network
+        request.node.rollcall_servers = c.nodes
+        yield c.start()
+        network.heal()
+        errors = c.stop()
+    request.node.rollcall_servers = []
+    c.clean()
+    network.close()
+    assert not errors
+
+
+def start_nodes(c, order):
+    """Starts the node nN beside the etcd member of each host N. The first leads. Returns them by number."""
+    for n in order:
+        at = c.network[n].address
+        add = c.add if c.nodes else c.add_leader
+        with c.network[n]:
+            add(f"n{n}", dns=f"{at}:53", registry=f"{at}:5380", config=NOTIFIER,
+                options={"registry.insecure": "yes", "etcd.endpoints": f"{at}:2379"})
+    nodes = sorted(c.nodes, key=lambda node: node.node)
+    wait_until(lambda: all(states(node) == ["live"] * 3 for node in nodes))
+    return nodes
+
+
+def follower_of_etcd(c):
+    """If etcd's leader lost the large packets, its followers would lose nothing."""
+    statuses = [json.loads(c.etcd.ctl_at(n, "endpoint", "status", "-w", "json"))[0]["Status"] for n in range(3)]
+    return next(n for n, status in enumerate(statuses) if status["leader"] != status["header"]["member_id"])
+
+
+def states(node):
+    return [n["state"] for n in json.loads(node.cli("status", "cluster", "--json").stdout)["cluster"]["nodes"]]
+
+
+def name_servers(node):
+    return sorted(node.query_records(node.name("ns"), "A"))
+
+
+def resolving_program(node):
+    program = RespClient((node.registry_host, node.registry_port))
+    program.call("RESOLVE", "job")
+    return program
+
+
+def told(nodes):
+    """Returns the event and the subject of all that the notifiers have received."""
+    text = "".join(path.read_text() for node in nodes if (path := pathlib.Path(node.path("sent"))).exists())
+    messages = json.loads("[" + text.replace("}{", "},{") + "]")  # tee concatenates them
+    return [(e["event"], e["id"] or e["service"]) for message in messages for e in message["events"]]
+
+
+@pytest.mark.parametrize("role", ["follower", "leader"])
+def test_node_that_loses_large_packets_is_stale_everywhere_and_relieved(site, role):
+    number = follower_of_etcd(site)
+    numbers = [n for n in range(3) if n != number]
+    nodes = start_nodes(site, [number, *numbers] if role == "leader" else [*numbers, number])
+    stale, current = nodes[number], [nodes[n] for n in numbers]
+    addresses = [host.address for host in site.network.hosts[:3]]
+    stale.call("REGISTER", "job", "192.0.2.1", 0, "ID", "abandoned", "TTL", "20s")
+    stale.call("REGISTER", "job", "192.0.2.2", 0, "ID", "permanent", "TTL", 0)
+    program = resolving_program(stale)
+
+    site.network.drop_large_packets(number)
+    large = [word for k in range(8) for word in ("META", f"k{k}", "x" * 400)]
+    current[0].call("REGISTER", "web", "192.0.2.3", 0, "TTL", 0, *large)
+    wait_until(lambda: ("degraded", f"node {stale.node}") in told(current), PROMISED_S, "a notification names it")
+    assert f"/rollcall/nodes/{stale.node}" in site.etcd.ctl_at(numbers[0], "get", "--prefix", "/rollcall/nodes/")
+
+    with site.network[number]:  # A long reply would not reach another host.
+        assert states(stale)[number] == "stale"
+        assert name_servers(stale) == addresses
+    assert len(program.call("RESOLVE", "job")) > 0 and program.is_closed()
+    for node in current:
+        assert states(node) == ["stale" if n == number else "live" for n in range(3)]
+        assert f"node {stale.node} is stale" in node.cli("status").stdout
+        assert f"node {stale.node} is stale" in re.sub(r"\s+", " ", node.cli("doctor", check=False).stdout)
+        assert name_servers(node) == [addresses[n] for n in numbers]
+
+    site.wait_answer("job", ["192.0.2.2"], PROMISED_S, current)
+    wait_until(lambda: ("expired", "abandoned") in told(current), PROMISED_S, "the others send the alerts")
+
+    site.network.heal()
+    wait_until(lambda: all(states(node) == ["live"] * 3 for node in nodes), PROMISED_S)
+    wait_until(lambda: all(name_servers(node) == addresses for node in nodes))
+    wait_until(lambda: f"node {stale.node}" not in current[0].cli("alerts", check=False).stdout)
+    site.wait_answer("job", ["192.0.2.2"])
+
+
+def test_outage_of_etcd_blames_no_node_and_dead_nodes_are_unreachable(site):
+    nodes = start_nodes(site, range(3))
+    addresses = [host.address for host in site.network.hosts[:3]]
+    nodes[0].call("REGISTER", "job", "192.0.2.2", 0, "TTL", 0)
+    program = resolving_program(nodes[0])
+    for member in site.etcd.members:
+        member.pause()
+    wait_until(lambda: all(states(node) == ["stale"] * 3 for node in nodes), 30)
+    assert all(name_servers(node) == addresses for node in nodes)
+    assert program.call("RESOLVE", "job") == program.call("RESOLVE", "job"), "no other node knows more"
+    assert " is stale" not in nodes[0].cli("status").stdout
+
+    for member in site.etcd.members:
+        member.resume()
+    wait_until(lambda: all(states(node) == ["live"] * 3 for node in nodes), 30)
+    stays(lambda: all(name_servers(node) == addresses for node in nodes), 2)
+    for node in nodes:
+        assert "serves stale data" not in node.cli("events").stdout
+
+    for n in (1, 2):
+        site.etcd.members[n].kill()
+        nodes[n].kill()
+    wait_until(lambda: states(nodes[0]) == ["stale", "unreachable", "unreachable"], 30)
