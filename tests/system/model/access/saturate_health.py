@@ -138,7 +138,7 @@ def fill_host_name_lookups(s):
     wait_until(lambda: s.query_records(s.name("web"), "A") == [ADDRESS], what="the shared name is resolved")
 
 
-@saturates("Active alerts", "Notifications", "Alert history", "Saved alert state")
+@saturates("Active alerts", "Notifications", "Saved alert state")
 def fill_alerts(s):
     """An instance with 60 KB of metadata takes 15 slots, and so does the alert of its service."""
     metadata = [word for n in range(14) for word in ("META", f"k{n}", "x" * 4096)]

@@ -69,17 +69,20 @@ def protocol_address(s):
 LOGIN = encode("AUTH", secret("greedy"))
 
 
-@saturates("Change history and audit trail", options={"registry.history": 16})
+@saturates("Change log", "History", options={"registry.history": 16})
 def fill_history(s):
     with connect(s, "writer") as c:
         _, _, revision = c.call("REGISTER", "payroll", "10.0.0.1", 80, "ID", "a")
-        assert c.call("DEREGISTER", "payroll", "a") == 1
     with connect(s, "greedy") as c:
-        pipeline(c, [("REGISTER", f"greedy{i % 20}", "10.0.0.2", 1 + i, "ID", "a") for i in range(200)])
+        pipeline(c, [("REGISTER", f"greedy{i % 20}", "10.0.0.2", 1 + i, "ID", "a") for i in range(12000)])
+    with connect(s, "admin") as c:
+        assert len(c.call("AUDIT", "greedy0", "COUNT", 1000)) < 12000 // 20, "the history is thinned"
     everything = EventStream(s, last_event_id=revision, token=secret("admin"))
     assert everything.until_live()[0] == "reset"
     everything.close()
     yield
+    with connect(s, "writer") as c:
+        assert c.call("DEREGISTER", "payroll", "a") == 1
     own = EventStream(s, last_event_id=revision, token=secret("reader"))
     assert own.until_live() == [("change", "payroll", "a", "passing", "none")]
     own.close()
