@@ -320,11 +320,12 @@ static void redis_client_commands_are_supported(void **state)
 
 static void hello_chooses_the_protocol(void **state)
 {
-    expect("HELLO\n", "*20\r\n$6\r\nserver\r\n$8\r\nrollcall\r\n$7\r\nversion\r\n$5\r\n1.0.0\r\n$5\r\nproto\r\n:2\r\n$"
+    expect("HELLO\n", "*22\r\n$6\r\nserver\r\n$8\r\nrollcall\r\n$7\r\nversion\r\n$5\r\n1.0.0\r\n$5\r\nproto\r\n:2\r\n$"
                       "2\r\nid\r\n:1\r\n"
                       "$4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n"
-                      "$17\r\nrollcall_protocol\r\n:1\r\n$13\r\nfeature_level\r\n:6\r\n$10\r\noverloaded\r\n:0\r\n");
-    expect_start("HELLO 3 SETNAME me\n", "%10\r\n$6\r\nserver\r\n");
+                      "$17\r\nrollcall_protocol\r\n:1\r\n$13\r\nfeature_level\r\n:6\r\n$10\r\noverloaded\r\n:0\r\n"
+                      "$5\r\nfresh\r\n:1\r\n");
+    expect_start("HELLO 3 SETNAME me\n", "%11\r\n$6\r\nserver\r\n");
     expect("CLIENT GETNAME\n", "$2\r\nme\r\n");
     expect_start("REGISTER web 10.0.0.5 80 ID a META k v\n", "*3");
     expect_start("LIST web\n", "*1\r\n%39\r\n$2\r\nid\r\n");
@@ -349,7 +350,7 @@ static void password_is_required(void **state)
     expect_start("RESET\nPING\n", "+RESET\r\n-NOAUTH ");
     expect("AUTH sesame\nPING\n", "+OK\r\n+PONG\r\n");
     protocol_reconnect(&f);
-    expect_start("HELLO 3 AUTH default sesame SETNAME x\n", "%10\r\n");
+    expect_start("HELLO 3 AUTH default sesame SETNAME x\n", "%11\r\n");
     expect("PING\n", "+PONG\r\n");
 }
 
