@@ -6,6 +6,7 @@
 #include "base/io/backoff.h"
 #include "base/list.h"
 #include "base/xalloc.h"
+#include "client/freshness.h"
 #include "model/registry/store.h"
 
 struct kept_connection {
@@ -82,6 +83,7 @@ static void set_aside(struct request *r, struct pager *refusal)
 static int call_with_failover(struct request *r, struct pager *p)
 {
     struct client *c = p->client;
+    (void)!client_freshness_check(c, NULL); /* A failure closes a kept connection, and selects another server. */
     for (size_t servers_left = client_server_count(c);;) {
         bool is_kept = c->fd >= 0;
         pager_fini(p);

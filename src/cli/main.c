@@ -95,6 +95,7 @@ static int run(struct cli *cli, int argc, char **argv)
         return exec_external(cli->command, argv + 1);
     }
 
+    cli->client.accepts_stale = cli->command->is_about_node;
     struct args rest;
     args_init(&rest, a.argc - a.at - 1, a.argv + a.at + 1, cli->command->options);
     rest.usage = cli->command->usage;

@@ -11,6 +11,8 @@ libclient_a_SOURCES = \
 	src/client/cmdline/screen.h \
 	src/client/cmdline/synonyms.c \
 	src/client/cmdline/synonyms.h \
+	src/client/freshness.c \
+	src/client/freshness.h \
 	src/client/hello.c \
 	src/client/hello.h \
 	src/client/lease.c \

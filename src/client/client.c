@@ -29,6 +29,7 @@
 #include "base/text/cstr.h"
 #include "base/text/host_port.h"
 #include "base/xalloc.h"
+#include "client/freshness.h"
 #include "client/hello.h"
 #include "client/own_server.h"
 #include "client/settings.h"
@@ -347,6 +348,7 @@ void client_init(struct client *c, const struct client_options *options)
     c->tls = NULL;
     c->options = options;
     c->is_overloaded = false;
+    c->freshness = (struct client_freshness){.source = FRESHNESS_UNTOLD};
     c->wait = (struct client_wait){.deadline_ms = UINT64_MAX, .interrupt_fd = -1};
 }
 
@@ -381,6 +383,13 @@ void client_watch_host(const struct client *c, uint32_t limit_ms)
 size_t client_server_count(const struct client *c)
 {
     return count_servers(c->options->server);
+}
+
+void client_write_server(const struct client *c, size_t index, struct buf *out)
+{
+    char server[SERVER_MAX];
+    server_at(c->options->server, index, server);
+    buf_puts(out, server);
 }
 
 void client_failover(struct client *c)
@@ -521,13 +530,15 @@ static int send_hello(struct client *c, struct err *e)
     c->is_server_full = reply_is_error(&hello, "LIMIT");
     c->is_operator = reply_field_is_true(&hello, "operator");
     c->has_local_rights = !c->is_operator && reply_field(&hello, "operator") != NULL;
+    if (rc == 0)
+        rc = client_freshness_begin(c, &hello, e);
     reply_fini(&hello);
     return rc;
 }
 
 /* Authenticates, selects RESP3 for its maps and booleans, and checks the protocol version before any request is
  * sent. */
-static int greet(struct client *c, struct err *e)
+int client_greet(struct client *c, struct err *e)
 {
     if (c->options->password_file != NULL) {
         int rc = authenticate(c, c->options->password_file, e);
@@ -572,7 +583,7 @@ static void retry_on_socket(struct client *c)
     if (!client_use_default_socket(&on_socket))
         return;
     client_init(&other, &on_socket);
-    if (client_open_transport(&other, NULL) == 0 && greet(&other, NULL) == 0 && other.is_operator) {
+    if (client_open_transport(&other, NULL) == 0 && client_greet(&other, NULL) == 0 && other.is_operator) {
         client_close(c);
         c->fd = other.fd;
         other.fd = -1;
@@ -580,7 +591,9 @@ static void retry_on_socket(struct client *c)
     client_close(&other);
 }
 
-int client_open(struct client *c, struct err *e)
+/* Opens the first server that responds, starting with the current one. Stores its index in *tried, even if it then
+ * refuses the client. */
+static int open_first(struct client *c, size_t *tried, struct err *e)
 {
     int rc = ERR_IO;
     client_close(c);
@@ -588,13 +601,29 @@ int client_open(struct client *c, struct err *e)
         rc = client_open_transport(c, e);
         if (rc != 0)
             return rc;
-        rc = greet(c, e);
+        *tried = c->server_index;
+        rc = client_greet(c, e);
         if (rc != 0 && c->fd >= 0)
             client_failover(c); /* During a rotation, the next node may know the token. */
         bool is_fault_of_node = rc == ERR_IO || rc == ERR_UNAVAILABLE;
         if (!is_fault_of_node)
             break;
     }
+    return rc;
+}
+
+int client_open(struct client *c, struct err *e)
+{
+    size_t tried = 0, fresh_index;
+    int rc = open_first(c, &tried, e);
+
+    /* A stale node rejects the tokens that it has missed, and tells a stranger nothing about itself. */
+    bool may_be_stale = rc == ERR_NOAUTH || (rc == 0 && client_freshness_is_worth_searching(c));
+    if (may_be_stale && client_freshness_find_server(c, tried, &fresh_index)) {
+        c->server_index = fresh_index;
+        rc = open_first(c, &tried, e);
+    }
+
     if (rc == 0 && c->has_local_rights)
         retry_on_socket(c);
     return rc;
@@ -686,6 +715,13 @@ int client_call(struct client *c, const char *const *argv, size_t n, struct repl
     if (rc != 0)
         return rc;
     return client_receive(c, out, e);
+}
+
+bool client_await_input(const struct client *c, uint64_t until_ms)
+{
+    struct client_wait wait = {.deadline_ms = until_ms, .interrupt_fd = -1};
+    struct pollfd fds[3] = {{.fd = c->fd, .events = POLLIN}};
+    return c->source.at < c->source.end || wait_for(&wait, fds, 1, NULL) == 0;
 }
 
 int client_receive_frame(struct client *c, struct reply *out, struct err *e)

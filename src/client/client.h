@@ -38,6 +38,8 @@ struct client_options {
     int interrupt_fd;     /* once readable, limits waits to CLIENT_INTERRUPT_MS; -1 if unused */
     const struct client_task *task; /* borrowed, or NULL */
     bool checks_listener;           /* see own_server_check_listener */
+    bool accepts_stale;             /* A stale node is as good as any other; see client/freshness.h. */
+    bool stays_in_outage;           /* It takes a node's word that the others are no better off. */
     /* Additions to error messages; borrowed, or NULL. */
     const char *server_file; /* the file that lists `server`, for a failed connection */
     const char *tls_note;    /* for a failed TLS handshake */
@@ -51,6 +53,16 @@ struct client_wait {
     const struct client_task *task;
 };
 
+/* What the connected server has last said about its data; see client/freshness.h. */
+struct client_freshness {
+    enum { FRESHNESS_UNTOLD, FRESHNESS_IN_HELLO, FRESHNESS_IN_INFO } source;
+    uint64_t answered_ms;
+    bool is_asking; /* the reply to the next question is outstanding */
+    bool is_stale;
+    bool is_outage;     /* the server's neighbours are no better off, although other nodes may be */
+    uint64_t search_ms; /* in an outage, when the client looks for those next */
+};
+
 struct client {
     int fd; /* -1 if not connected */
     struct tls_conn *tls;
@@ -59,6 +71,7 @@ struct client {
     struct client_wait wait; /* time limit of the current request */
     bool has_begun_tls;      /* a server has accepted the latest attempt to connect, at least for a handshake */
     struct reply_source source;
+    struct client_freshness freshness;
     bool is_overloaded;  /* from HELLO or HEARTBEAT: the server is behind with its clients, and so are its peers */
     bool is_server_full; /* from HELLO: the server has refused the connection with -LIMIT */
     /* From HELLO: the server gives this user all rights, or only those of [access] local. Both are false if the user
@@ -69,12 +82,15 @@ struct client {
 /* Initializes an unconnected client, which borrows `options`. */
 void client_init(struct client *c, const struct client_options *options);
 /* Tries each server, starting with the current one, authenticates if a password file is set, and selects RESP3.
+ * Passes over a stale node if another server is fresh.
  * Returns 0, ERR_IO if no server is reachable, ERR_UNAVAILABLE if it refuses connections, ERR_BADARG for invalid
  * options, ERR_NOAUTH if the password is rejected, or ERR_FORMAT if the server speaks another protocol or version. */
 int client_open(struct client *c, struct err *e) MUST_CHECK;
 /* The first step of client_open, for a caller that needs only the connection's addresses: connects to the first
  * reachable server, with TLS if configured, and sends no request. Returns 0, ERR_BADARG, ERR_IO or another error. */
 int client_open_transport(struct client *c, struct err *e) MUST_CHECK;
+/* The second step: authenticates and sends HELLO. Returns 0 or an error of client_open. */
+int client_greet(struct client *c, struct err *e) MUST_CHECK;
 void client_close(struct client *c); /* the client can be reopened afterwards */
 /* Makes the next client_open start with a server on this host, or else spreads the hosts over the servers that are as
  * near as the first one that is up. Skips the index `avoided`. Changes nothing if none is up. */
@@ -86,6 +102,8 @@ void client_watch_host(const struct client *c, uint32_t limit_ms);
 void client_failover(struct client *c);
 /* Returns the number of comma-separated addresses in the options; at least 1. */
 size_t client_server_count(const struct client *c);
+/* Appends the address with this index. */
+void client_write_server(const struct client *c, size_t index, struct buf *out);
 /* Returns true if each address in the list `servers` is also in `listed`. Both have the form of client_options.server.
  * Host names are not resolved. */
 bool client_servers_are_among(const char *servers, const char *listed);
@@ -109,6 +127,8 @@ int client_receive(struct client *c, struct reply *out, struct err *e) MUST_CHEC
 /* Reads only the header of a list reply (see reply_read_head). Read its items with client_receive. An error closes the
  * connection. */
 int client_receive_head(struct client *c, struct reply *out, size_t *n, struct err *e) MUST_CHECK;
+/* Returns true once the connection has input, or false at the monotonic time `until_ms`. */
+bool client_await_input(const struct client *c, uint64_t until_ms);
 /* Reads the next frame of a WATCH stream, without a timeout. An error closes the connection. */
 int client_receive_frame(struct client *c, struct reply *out, struct err *e) MUST_CHECK;
 /* Formats the connection's local IP address. Yields "127.0.0.1" for a Unix socket or if not connected. */

@@ -204,6 +204,7 @@ void lease_client_init(struct lease_client *c, const struct lease_callbacks *cal
                                .backoff = backoff_new(),
                                .probe_ms = UINT64_MAX,
                                .renew_ms = UINT64_MAX};
+    c->options.stays_in_outage = true; /* Each move costs a takeover of every instance. */
     machine_identify(c->machine);
     list_init(&c->leases);
     client_init(&c->client, &c->options);

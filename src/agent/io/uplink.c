@@ -25,6 +25,7 @@
 #include "base/text/cstr.h"
 #include "base/text/host_port.h"
 #include "base/xalloc.h"
+#include "client/freshness.h"
 #include "control/alerts/host_reports.h"
 #include "model/registry/host_name.h"
 #include "platform/sys/thread.h"
@@ -181,6 +182,11 @@ static int open_connection(struct uplink *u, struct err *e)
  * new domains. */
 static int poll_facts(struct uplink *u, struct err *e)
 {
+    if (list_is_empty(&u->server->leases)) { /* Otherwise a stale node reveals itself by refusing their renewal. */
+        int rc = client_freshness_check(&u->server->client, e);
+        if (rc != 0)
+            return rc;
+    }
     if (clock_mono_ms() >= u->domains_ms) {
         int rc = update_domains(u, e);
         if (rc != 0)

@@ -176,8 +176,11 @@ static int follow(struct cli *cli, const struct events_request *request)
         return status;
 
     const char *watched = request->service != NULL ? request->service : "*";
-    struct stream stream = {
-        .cli = cli, .argv = {"WATCH", watched, request->command}, .argc = 3, .write_text = write_text};
+    struct stream stream = {.cli = cli,
+                            .argv = {"WATCH", watched, request->command},
+                            .argc = 3,
+                            .is_history = true,
+                            .write_text = write_text};
     snprintf(stream.from, sizeof(stream.from), "%" PRId64, newest);
     return stream_run(&stream);
 }

@@ -145,6 +145,7 @@ const struct cli_command cli_commands[] = {
                    "Nothing is modified. The exit status is 1 if a check reports an error.\n",
         .example = "web",
         .options = doctor_options,
+        .is_about_node = true,
         .run = cli_cmd_doctor,
     },
     {
@@ -168,6 +169,7 @@ const struct cli_command cli_commands[] = {
                    "all nodes. --callers also shows the clients that asked before the command started.\n",
         .example = "--top --duration 5s",
         .options = queries_options,
+        .is_about_node = true,
         .run = cli_cmd_queries,
     },
     {
@@ -176,6 +178,7 @@ const struct cli_command cli_commands[] = {
         .summary = "summarize the server's status, or print a section of its metrics",
         .details = "The SECTION `all` prints every section. Without a SECTION, --json prints all but `tokens`.\n",
         .example = "registry",
+        .is_about_node = true,
         .run = cli_cmd_status,
     },
     {
@@ -195,6 +198,7 @@ const struct cli_command cli_commands[] = {
                    "those for aliases that lead there. Host names of instances are looked up again. In a cluster,\n"
                    "each node has its own cache.\n",
         .example = "example.com",
+        .is_about_node = true,
         .run = cli_cmd_flush,
     },
     {
@@ -226,6 +230,7 @@ const struct cli_command cli_commands[] = {
             "immediately, regardless of the notifier's schedule. If delivery fails, the client prints the delivery\n"
             "transcript without passwords and exits with status 1.\n",
         .example = "test pager",
+        .is_about_node = true,
         .run = cli_cmd_notify,
     },
     {

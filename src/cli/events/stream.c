@@ -14,6 +14,7 @@
 #include "base/io/clock.h"
 #include "base/xalloc.h"
 #include "client/cmdline/screen.h"
+#include "client/freshness.h"
 #include "model/spec/spec.h"
 
 /* The elements of a frame. A "live" frame has no object. */
@@ -103,6 +104,13 @@ static int end_snapshot(struct stream *s, int64_t revision)
     return status;
 }
 
+static void note_position(struct stream *s, int64_t number)
+{
+    snprintf(s->from, sizeof(s->from), "%" PRId64, number);
+    if (!s->is_history && number != 0)
+        s->revision = (uint64_t)number;
+}
+
 /* Saves the revision to resume from, and prints the frame's object. Returns the exit status of that, or
  * CLI_OK for a frame without an object, and for a reply that is not a frame. */
 static int handle_frame(struct stream *s, struct reply *frame)
@@ -116,7 +124,7 @@ static int handle_frame(struct stream *s, struct reply *frame)
     if (!s->in_snapshot && (is_present || strcmp(type, "reset") == 0))
         begin_snapshot(s);
     if (!s->in_snapshot || is_live)
-        snprintf(s->from, sizeof(s->from), "%" PRId64, items[FRAME_NUMBER].number);
+        note_position(s, items[FRAME_NUMBER].number);
     if (is_live)
         return end_snapshot(s, items[FRAME_NUMBER].number);
     if (frame->n <= FRAME_OBJECT || !items[FRAME_OBJECT].is_map)
@@ -139,6 +147,10 @@ static int send_watch(struct stream *s, struct reply *out, struct err *e)
         argv[n++] = s->from;
     }
     int rc = client_open(&s->client, e);
+    if (rc == 0)
+        rc = client_freshness_require_revision(&s->client, s->revision, e);
+    if (rc != 0 && s->client.fd >= 0)
+        client_failover(&s->client);
     if (rc != 0)
         return rc;
     client_watch_host(&s->client, 2 * s->cli->client.timeout_ms); /* A host that loses power closes no connection. */
@@ -159,7 +171,7 @@ static int follow(struct stream *s, struct err *e)
         reply_fini(&r);
         if (status != CLI_OK)
             return status;
-        if (client_receive_frame(&s->client, &r, e) != 0)
+        if (client_freshness_receive_frame(&s->client, &r, e) != 0)
             return CLI_UNREACHABLE;
     }
     err_set(e, ERR_UNAVAILABLE, "%s", r.text);

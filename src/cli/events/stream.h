@@ -10,7 +10,9 @@ struct stream {
     struct cli *cli;
     const char *argv[3]; /* the WATCH request, without the FROM argument */
     size_t argc;
-    char from[24]; /* the last revision received, or "" if none */
+    char from[24];     /* the last revision received, or "" if none */
+    bool is_history;   /* The frames have the numbers of events instead of revisions. */
+    uint64_t revision; /* the latest that the output has reached and that all nodes share, or 0 */
     /* Appends the instance, change or event of a frame as text; see cli_print_reply. */
     void (*write_text)(const struct reply *object, struct buf *out);
     struct client client;

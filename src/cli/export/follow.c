@@ -8,6 +8,8 @@
  * that client.conf lists by then, and rewrites the file, because it may have missed changes. Too few instances or a
  * write error are reported once and retried after the next change or a delay, respectively.
  *
+ * The client also leaves a stale node for a fresh one, and never returns to data that is older than the file.
+ *
  * With --load, the loader takes the place of the file, and does its periodic work during every wait. */
 #include <poll.h>
 #include <signal.h>
@@ -17,6 +19,8 @@
 #include "base/clock.h"
 #include "base/io/backoff.h"
 #include "base/io/clock.h"
+#include "base/text/number.h"
+#include "client/freshness.h"
 #include "client/server_info.h"
 #include "cli/export/catalog.h"
 #include "cli/export/export.h"
@@ -33,6 +37,7 @@ struct export_watcher {
     struct export *x;
     struct client watch, read;
     uint64_t quiet_changes; /* INFO's count of the changes for which WATCH sends no frame */
+    uint64_t revision;      /* the latest one seen that all nodes share, or 0 */
     struct backoff backoff;
     struct rule_loader loader; /* used only with --load */
     struct client_task upkeep; /* runs the loader during every wait */
@@ -88,16 +93,23 @@ static int fetch_revision(struct export_watcher *watcher, char out[REVISION_TEXT
 static int begin_watch(struct export_watcher *watcher, struct err *e)
 {
     int rc = client_open(&watcher->watch, e);
+    if (rc == 0)
+        rc = client_freshness_require_revision(&watcher->watch, watcher->revision, e);
     if (rc != 0)
         return rc;
     watcher->read.server_index = watcher->watch.server_index; /* Another server might not have a change yet. */
     rc = client_open(&watcher->read, e);
     if (rc != 0)
         return rc;
+    if (watcher->read.server_index != watcher->watch.server_index)
+        return err_set(e, ERR_UNAVAILABLE, "the server has become unavailable between two connections");
+
     char revision[REVISION_TEXT_MAX];
     rc = fetch_revision(watcher, revision, e);
     if (rc != 0)
         return rc;
+    if (!watcher->read.freshness.is_stale)
+        watcher->revision = number_at_start(revision);
 
     const char *argv[4];
     size_t argc = 0;
@@ -197,6 +209,8 @@ static int read_frame(struct export_watcher *watcher, struct err *e)
     } else if (frame.n > 2) { /* Shorter frames only mark a position. */
         bool is_snapshot = strcmp(reply_text(&frame.items[0], ""), "snapshot") == 0; /* Changes were missed. */
         mark_stale(watcher, is_snapshot ? NULL : reply_field_text(&frame.items[2], "service", NULL));
+        if (!is_snapshot && frame.items[1].number != 0)
+            watcher->revision = (uint64_t)frame.items[1].number;
     }
     reply_fini(&frame);
     return 0;
@@ -211,6 +225,18 @@ static int send_poll(struct export_watcher *watcher, struct err *e)
     buf_fini(&request);
     watcher->is_polling = true;
     watcher->poll_ms = clock_mono_ms() + watcher->x->cli->client.timeout_ms;
+    return rc;
+}
+
+/* Asks on the idle connection whether the server is still fresh. Returns 0, or an error after which the next connection
+ * goes to another server. */
+static int check_server(struct export_watcher *watcher, struct err *e)
+{
+    int rc = client_freshness_check(&watcher->read, e);
+    if (rc != 0) {
+        client_close(&watcher->watch);
+        watcher->watch.server_index = watcher->read.server_index;
+    }
     return rc;
 }
 
@@ -263,17 +289,20 @@ static int write_file(struct export_watcher *watcher, struct err *e)
     return 0;
 }
 
-/* Writes a stale file or polls INFO when that is due, and otherwise waits for a frame. Returns 0, or an error that
- * requires a new connection. */
+/* Checks the server, writes a stale file or polls INFO when that is due, and otherwise waits for a frame. Returns 0, or
+ * an error that requires a new connection. */
 static int follow_step(struct export_watcher *watcher, struct err *e)
 {
     uint64_t now_ms = clock_mono_ms();
     uint64_t write_ms = watcher->is_stale ? next_write_ms(watcher) : UINT64_MAX;
+    uint64_t check_ms = client_freshness_due_ms(&watcher->read);
+    if (now_ms >= check_ms)
+        return check_server(watcher, e);
     if (now_ms >= write_ms)
         return write_file(watcher, e);
     if (now_ms >= watcher->poll_ms && !watcher->is_polling)
         return send_poll(watcher, e);
-    if (wait_for_frame(watcher, clock_earlier(write_ms, watcher->poll_ms)))
+    if (wait_for_frame(watcher, clock_earlier(clock_earlier(write_ms, check_ms), watcher->poll_ms)))
         return read_frame(watcher, e);
     if (watcher->is_polling && !watcher->is_stopping && clock_mono_ms() >= watcher->poll_ms)
         return err_set(e, ERR_IO, "rollcalld at %s: timed out", watcher->x->cli->client.server);

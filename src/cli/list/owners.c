@@ -25,7 +25,7 @@ static bool is_from_owner(const struct reply *entry, const struct reply *known, 
            strcmp(reply_field_text(entry, "id", ""), reply_field_text(known, "id", "")) == 0;
 }
 
-/* Connects to an item of NODES, if that is live. The client borrows `options`. */
+/* Connects to an item of NODES, if that is live and not staler than its peers. The client borrows `options`. */
 static bool open_node(const struct cli *cli, const struct reply *node, struct client_options *options, struct client *c)
 {
     struct err e;
@@ -35,6 +35,10 @@ static bool open_node(const struct cli *cli, const struct reply *node, struct cl
     client_init(c, options);
     bool is_open = options->server != NULL && client_open(c, &e) == 0;
     options->timeout_ms = cli->client.timeout_ms;
+    if (is_open && c->freshness.is_stale && !c->freshness.is_outage) {
+        client_close(c);
+        return false;
+    }
     return is_open;
 }
 

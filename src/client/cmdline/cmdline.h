@@ -39,6 +39,7 @@ struct cli_command {
     const struct arg_row *options; /* terminated by a row with key 0; may be NULL */
     const char *common_options;    /* space-separated names that the help lists first; NULL means all */
     const char *internal_options;  /* space-separated names that only the man page lists, or NULL */
+    bool is_about_node;            /* It concerns the first server that responds, even if that is stale. */
     /* NULL for an external command: the program rollcall-NAME, beside `rollcall`, gets all other arguments and prints
      * its own help. Libraries that only such a command needs then do not slow down the others. */
     int (*run)(struct cli *cli, struct args *a);

@@ -142,7 +142,7 @@ static void grant(const struct reply *request, struct buf *out)
 {
     const char *command = request->items[0].text;
     if (strcmp(command, "HELLO") == 0)
-        buf_puts(out, "%1\r\n+rollcall_protocol\r\n:1\r\n");
+        buf_puts(out, "%2\r\n+rollcall_protocol\r\n:1\r\n+fresh\r\n#t\r\n");
     else if (strcmp(command, "HEARTBEAT") == 0)
         buf_puts(out, "*2\r\n:0\r\n#f\r\n"); /* The server wants no more of them. */
     else if (strcmp(command, "REGISTER") == 0)

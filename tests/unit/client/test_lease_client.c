@@ -380,7 +380,7 @@ static void server_is_kept_only_while_it_reports_an_outage(void **state)
 static void register_at_overloaded_server(void)
 {
     f.client.renew_ms = 2500;
-    net_reply("a: HELLO", "%2\r\n+rollcall_protocol\r\n:1\r\n+overloaded\r\n#t");
+    net_reply("a: HELLO", "%3\r\n+rollcall_protocol\r\n:1\r\n+fresh\r\n#t\r\n+overloaded\r\n#t");
     net_reply("a: HEARTBEAT h WITHLOAD", "*2\r\n:0\r\n#t");
     net_a->reply_ms = 2000;
     add_lease();
