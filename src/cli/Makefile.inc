@@ -4,6 +4,8 @@ libcli_a_SOURCES = \
 	src/cli/backup/private_settings.h \
 	src/cli/backup/rotation.c \
 	src/cli/backup/rotation.h \
+	src/cli/backup/source.c \
+	src/cli/backup/source.h \
 	src/cli/child.c \
 	src/cli/child.h \
 	src/cli/cli.c \
@@ -135,6 +137,8 @@ libcli_a_SOURCES = \
 	src/cli/register/loopback_check.h \
 	src/cli/register/registration.c \
 	src/cli/register/registration.h \
+	src/cli/server_tour.c \
+	src/cli/server_tour.h \
 	src/cli/status/cluster_status.c \
 	src/cli/status/cluster_status.h \
 	src/cli/status/status_summary.c \

@@ -29,11 +29,26 @@ static int fail(const char *operation, const char *path, struct err *e)
     return err_set(e, ERR_UNAVAILABLE, "cannot %s %s: %s", operation, path, strerror(errno));
 }
 
-static int is_backup(const struct dirent *file)
+static bool is_backup_with_suffix(const struct dirent *file, const char *suffix)
 {
     int len = 0;
     (void)sscanf(file->d_name, "rollcall-%*8[0-9]T%*6[0-9]Z-%*[0-9a-f].json%n", &len);
-    return (size_t)len > REGISTRY_AT && file->d_name[len] == '\0';
+    return (size_t)len > REGISTRY_AT && strcmp(file->d_name + len, suffix) == 0;
+}
+
+static int is_good_backup(const struct dirent *file)
+{
+    return is_backup_with_suffix(file, "");
+}
+
+static int is_stale_backup(const struct dirent *file)
+{
+    return is_backup_with_suffix(file, STALE_SUFFIX);
+}
+
+static int is_any_backup(const struct dirent *file)
+{
+    return is_good_backup(file) || is_stale_backup(file);
 }
 
 static int newest_first(const struct dirent **a, const struct dirent **b)
@@ -77,17 +92,18 @@ static int limit_file_size(const char *directory, struct err *e)
     return setrlimit(RLIMIT_FSIZE, &limit) == 0 ? 0 : fail("limit the backup in", directory, e);
 }
 
-int rotation_begin(const char *directory, const char *registry_id, char path[PATH_MAX], struct err *e)
+int rotation_begin(const char *directory, const char *registry_id, bool is_stale, char path[PATH_MAX], struct err *e)
 {
     if (mkdir(directory, 0700) != 0 && errno != EEXIST)
         return fail("create", directory, e);
 
+    const char *suffix = is_stale ? STALE_SUFFIX : "";
     time_t now = time(NULL);
     do {
         char stamp[REGISTRY_AT + 1];
         struct tm utc;
         strftime(stamp, sizeof(stamp), "rollcall-%Y%m%dT%H%M%SZ-", gmtime_r(&now, &utc));
-        if (snprintf(path, PATH_MAX, "%s/%s%s.json", directory, stamp, registry_id) >= PATH_MAX)
+        if (snprintf(path, PATH_MAX, "%s/%s%s.json%s", directory, stamp, registry_id, suffix) >= PATH_MAX)
             return err_set(e, ERR_UNAVAILABLE, "the name of the directory is too long");
         now++;
     } while (access(path, F_OK) == 0);
@@ -97,8 +113,10 @@ int rotation_begin(const char *directory, const char *registry_id, char path[PAT
 
 static bool is_newest_of_registry(struct dirent *const *files, int at)
 {
+    const char *registry = files[at]->d_name + REGISTRY_AT;
+    size_t len_with_dot = strcspn(registry, ".") + 1;
     for (int i = 0; i < at; i++)
-        if (strcmp(files[i]->d_name + REGISTRY_AT, files[at]->d_name + REGISTRY_AT) == 0)
+        if (strncmp(files[i]->d_name + REGISTRY_AT, registry, len_with_dot) == 0)
             return false;
     return true;
 }
@@ -108,7 +126,7 @@ static void prune_leftovers(const char *directory)
 {
     char pattern[PATH_MAX];
     glob_t found;
-    snprintf(pattern, sizeof(pattern), "%s/.rollcall-????????T??????Z-*.json.??????", directory);
+    snprintf(pattern, sizeof(pattern), "%s/.rollcall-????????T??????Z-*.json*.??????", directory);
     if (glob(pattern, 0, NULL, &found) != 0)
         return;
 
@@ -120,10 +138,14 @@ static void prune_leftovers(const char *directory)
     globfree(&found);
 }
 
-int rotation_prune(const char *directory, const char *path, struct err *e)
+typedef int backup_filter(const struct dirent *file);
+
+/* Ranks the backups that `is_counted` selects, and deletes the surplus ones that `may_delete` selects. */
+static int prune(const char *directory, const char *path, backup_filter *is_counted, backup_filter *may_delete,
+                 struct err *e)
 {
     struct dirent **files;
-    int n = scandir(directory, &files, is_backup, newest_first);
+    int n = scandir(directory, &files, is_counted, newest_first);
     if (n < 0)
         return fail("list", directory, e);
 
@@ -136,11 +158,18 @@ int rotation_prune(const char *directory, const char *path, struct err *e)
         snprintf(old, sizeof(old), "%s/%s", directory, files[i]->d_name);
         bool is_new = strcmp(old, path) == 0; /* It is not the first if the clock has gone back. */
         bool is_kept = i < KEPT_BACKUPS || stands_for_registry || is_new;
-        if (!is_kept && unlink(old) != 0 && errno != ENOENT)
+        if (!is_kept && may_delete(files[i]) && unlink(old) != 0 && errno != ENOENT)
             rc = fail("delete", old, e);
     }
     free_files(files, n);
+    return rc;
+}
 
+int rotation_prune(const char *directory, const char *path, struct err *e)
+{
+    int rc = prune(directory, path, is_good_backup, is_good_backup, e);
+    if (rc == 0)
+        rc = prune(directory, path, is_any_backup, is_stale_backup, e);
     prune_leftovers(directory);
     return rc;
 }
@@ -149,7 +178,7 @@ time_t rotation_newest(const char *directory)
 {
     struct dirent **files;
     time_t newest = 0;
-    int n = scandir(directory, &files, is_backup, NULL);
+    int n = scandir(directory, &files, is_good_backup, NULL);
     if (n < 0)
         return 0;
 

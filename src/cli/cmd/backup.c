@@ -4,6 +4,9 @@
  * a server that has lost its data and needs that backup. That of another registry is copied first. A new backup that
  * cannot be restored in full is kept, because its other records are newer.
  *
+ * If no server is in contact with etcd, the command fails. A rescue may need what they still have, so it writes that
+ * all the same, but marks it as stale, and replaces no good backup with it.
+ *
  * A backup contains secrets, so unlike an export it takes no mode or owner from the file that it replaces, which
  * another user may have created. */
 #include <errno.h>
@@ -21,6 +24,7 @@
 #include "base/writer.h"
 #include "cli/backup/private_settings.h"
 #include "cli/backup/rotation.h"
+#include "cli/backup/source.h"
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"
 #include "cli/overrides.h"
@@ -29,7 +33,15 @@
 #include "client/signals.h"
 #include "control/servicefile/file.h"
 
-#define REGISTRY_MEMBER "\"registry\": \""
+#define REGISTRY_MEMBER   "\"registry\": \""
+#define NO_CURRENT_SERVER "no server could catch up with etcd"
+
+struct backup {
+    struct export export;
+    const char *directory; /* with --rotate; otherwise NULL */
+    char path[PATH_MAX];   /* holds export.path if that is not the operand */
+    bool is_stale;
+};
 
 const struct arg_row backup_options[] = {
     {1, 0, "rotate", NULL, "add a dated backup to a directory, and delete old ones there"},
@@ -67,8 +79,8 @@ static void write_overrides(const char *name, const struct override_list *overri
 
 /* Writes the JSON members that precede the services: the description of the backup, and any overrides, tokens and
  * shared settings. Sets *has_private if there is one of the last two. Returns 0 or an error. */
-static int write_head(struct client *c, const struct server_info *info, struct buf *out, bool *has_private,
-                      struct err *e)
+static int write_head(struct client *c, const struct server_info *info, bool is_stale, struct buf *out,
+                      bool *has_private, struct err *e)
 {
     char when[CLOCK_TEXT_MAX];
     struct override_list overrides, drains;
@@ -80,8 +92,8 @@ static int write_head(struct client *c, const struct server_info *info, struct b
         return rc;
     }
 
-    buf_printf(out, "\"backup\": {\"version\": %d, " REGISTRY_MEMBER "%s\", \"time\": \"%s\"}", BACKUP_VERSION,
-               info->registry_id, clock_format(clock_wall_us(), CLOCK_ISO, when));
+    buf_printf(out, "\"backup\": {\"version\": %d, " REGISTRY_MEMBER "%s\", \"time\": \"%s\"%s}", BACKUP_VERSION,
+               info->registry_id, clock_format(clock_wall_us(), CLOCK_ISO, when), is_stale ? ", \"stale\": true" : "");
     write_overrides("overrides", &overrides, out);
     write_overrides("drains", &drains, out);
     free(overrides.items);
@@ -96,12 +108,16 @@ static int write_head(struct client *c, const struct server_info *info, struct b
     return 0;
 }
 
+static const char *label_of(const struct export *x)
+{
+    return x->path != NULL ? x->path : "standard output";
+}
+
 /* Reads the new backup as `restore` would. The file is mapped instead of copied, because the server usually shares this
  * host's memory. Prints any error and returns an exit status. */
 static int read_back(const struct export *x, int fd)
 {
-    const char *label = x->path != NULL ? x->path : "standard output";
-    struct registrar r = {.cli = x->cli, .label = label, .is_restore = true, .is_read_back = true};
+    struct registrar r = {.cli = x->cli, .label = label_of(x), .is_restore = true, .is_read_back = true};
     size_t len = (size_t)lseek(fd, 0, SEEK_END);
     void *text = mmap(NULL, len, PROT_READ, MAP_PRIVATE, fd, 0);
     if (text == MAP_FAILED)
@@ -141,43 +157,48 @@ static int keep_other_registry(const char *path, const char *registry_id, struct
     return rc;
 }
 
-/* Lets a cluster node catch up with the writes that other nodes have acknowledged. If it cannot, its replica is still
- * worth saving, because etcd may be lost. Any service will do for the request. */
-static int catch_up(struct client *c, struct err *e)
+/* Stale data must not replace a file, which may be newer. Returns 0 or an error. */
+static int avoid_existing_file(struct backup *b, struct err *e)
 {
-    struct reply reply;
-    int rc = client_call(c, (const char *const[]){"LIST", "backup", "CONSISTENT"}, 3, &reply, e);
-    if (rc != 0)
-        return rc;
-    if (reply_is_unavailable(&reply))
-        cli_fail(CLI_OK, "warning: the backup may lack the latest changes: %s", reply.text);
-    reply_fini(&reply);
+    struct stat st;
+    if (stat(b->export.path, &st) != 0 || !S_ISREG(st.st_mode))
+        return 0;
+    if (snprintf(b->path, sizeof(b->path), "%s" STALE_SUFFIX, b->export.path) >= (int)sizeof(b->path))
+        return err_set(e, ERR_UNAVAILABLE, "the name of the file is too long");
+    b->export.path = b->path;
     return 0;
 }
 
-/* Reads the registry over an open connection, and writes it to x->path. With a `directory`, it first chooses that path
- * there, and stores it in `path`. Returns 0 or an error. */
-static int write_backup(struct export *x, struct client *c, const char *directory, char path[PATH_MAX],
-                        enum export_outcome *outcome, struct err *e)
+/* Decides to which file the backup goes, and saves what that must not replace. Returns 0 or an error. */
+static int prepare_file(struct backup *b, const struct server_info *info, struct err *e)
 {
+    if (b->directory != NULL) {
+        b->export.path = b->path;
+        return rotation_begin(b->directory, info->registry_id, b->is_stale, b->path, e);
+    }
+    if (b->export.path == NULL)
+        return 0;
+    int rc = b->is_stale ? avoid_existing_file(b, e) : 0;
+    if (rc == 0 && info->instances > 0)
+        rc = keep_other_registry(b->export.path, info->registry_id, e);
+    return rc;
+}
+
+/* Reads the registry over an open connection, and writes it. Returns 0 or an error. */
+static int write_backup(struct backup *b, struct client *c, enum export_outcome *outcome, struct err *e)
+{
+    struct export *x = &b->export;
     struct server_info info;
     struct buf head = {0};
     bool has_private = false;
-    int rc = catch_up(c, e);
-    if (rc == 0)
-        rc = server_info_read(c, &info, e);
+    int rc = server_info_read(c, &info, e);
     if (rc != 0)
         return rc;
     info.registry_id[strspn(info.registry_id, "0123456789abcdef-")] = '\0';
 
-    rc = write_head(c, &info, &head, &has_private, e);
-    if (rc == 0 && directory != NULL) {
-        rc = rotation_begin(directory, info.registry_id, path, e);
-        x->path = path;
-    } else if (rc == 0 && x->path != NULL && info.instances > 0) {
-        rc = keep_other_registry(x->path, info.registry_id, e);
-    }
-
+    rc = write_head(c, &info, b->is_stale, &head, &has_private, e);
+    if (rc == 0)
+        rc = prepare_file(b, &info, e);
     if (rc == 0) {
         x->options.backup = buf_cstr(&head);
         bool replaces_file = x->path != NULL && access(x->path, F_OK) == 0;
@@ -188,6 +209,26 @@ static int write_backup(struct export *x, struct client *c, const char *director
     buf_fini(&x->last_warnings);
     buf_fini(&head);
     return rc;
+}
+
+/* Checks the new backup, and deletes the old ones that it supersedes. Returns an exit status. */
+static int finish(const struct backup *b, enum export_outcome outcome, int fd)
+{
+    struct err e = {.code = 0};
+    if (outcome == EXPORT_TOO_FEW && b->is_stale)
+        return cli_fail(CLI_REFUSED, NO_CURRENT_SERVER ", so the registry may not be empty");
+    if (outcome == EXPORT_TOO_FEW)
+        return CLI_TOO_FEW;
+
+    int status = read_back(&b->export, fd);
+    if (status == CLI_OK && b->directory != NULL && rotation_prune(b->directory, b->path, &e) != 0)
+        status = cli_fail_err(&e);
+    if (b->is_stale)
+        return cli_fail(CLI_REFUSED,
+                        NO_CURRENT_SERVER ", so the backup may lack the latest changes; it is marked as "
+                                          "stale, and was written to %s",
+                        label_of(&b->export));
+    return status;
 }
 
 /* A host without an admin token is not meant to take backups. A token that the server rejects is a fault. */
@@ -207,46 +248,41 @@ int cli_cmd_backup(struct cli *cli, struct args *a)
         return status;
 
     int fd = -1;
-    struct export x = {.cli = cli, .format = &format_services, .path = a->operands[0], .written_fd = &fd};
-    const char *directory = rotates ? x.path : NULL;
-    char path[PATH_MAX];
+    const char *target = a->operands[0];
+    struct backup b = {.export = {.cli = cli, .format = &format_services, .path = target, .written_fd = &fd},
+                       .directory = rotates ? target : NULL};
     struct err e = {.code = 0};
-    if (strcmp(x.path, "-") == 0) {
+    if (strcmp(target, "-") == 0) {
         if (rotates)
             return cli_usage(cli, "--rotate needs a directory, not standard output");
         if (file_protect_stdout(&e) != 0)
             return cli_fail(CLI_REFUSED, "%s", e.text);
-        x.path = NULL;
+        b.export.path = NULL;
     } else {
         /* The directory or the copy of the old file would come first. */
-        if (trust_resolve(x.path, TRUST_OWN_LINKS, path, &e) != 0)
+        if (trust_resolve(target, TRUST_OWN_LINKS, b.path, &e) != 0)
             return cli_fail_err(&e);
         cli->client.interrupt_fd = signals_block(); /* A signal would leave a partial temporary file behind. */
     }
 
-    struct client c;
+    struct server_tour servers;
     enum export_outcome outcome = EXPORT_WRITTEN;
     cli_connect_as_operator(cli);
-    client_init(&c, &cli->client);
-    int rc = client_open(&c, &e);
+    server_tour_init(&servers, &cli->client);
+    int rc = backup_source_open(&servers, &b.is_stale, &e);
     if (rc == 0)
-        rc = write_backup(&x, &c, directory, path, &outcome, &e);
-    client_close(&c);
+        rc = write_backup(&b, &servers.client, &outcome, &e);
+    client_close(&servers.client);
 
     if (rc != 0 && rotates && lacks_admin_token(&e))
         status = cli_fail(CLI_TOO_FEW, "no backup written, because that needs an admin token: %s", e.text);
     else if (rc != 0 && rotation_has_hit_limit())
-        status = cli_fail(CLI_REFUSED, "no backup written, because the disk of %s is nearly full", directory);
+        status = cli_fail(CLI_REFUSED, "no backup written, because the disk of %s is nearly full", b.directory);
     else if (rc != 0)
         status = cli_fail_err(&e);
-    else if (outcome == EXPORT_TOO_FEW)
-        status = CLI_TOO_FEW;
     else
-        status = read_back(&x, fd);
+        status = finish(&b, outcome, fd);
     if (fd >= 0)
         close(fd);
-
-    if (status == CLI_OK && rotates && rotation_prune(directory, path, &e) != 0)
-        return cli_fail_err(&e);
     return status;
 }

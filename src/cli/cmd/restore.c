@@ -233,6 +233,8 @@ static void write_json(const struct restore *r, struct buf *out)
     json_text(&j, "event", r->is_dry_run ? "checked" : "restored");
     json_text(&j, "file", g->label);
     json_text(&j, "time", g->file.backup.time);
+    if (g->file.backup.is_stale)
+        json_bool(&j, "stale", true);
     json_text(&j, "registry", r->is_same_registry ? "same" : "new");
     json_int(&j, "present", (int64_t)r->n_present);
     json_int(&j, "registered", (int64_t)(r->is_dry_run ? g->file.n : g->n_registered));
@@ -263,6 +265,8 @@ static void write_text(const struct restore *r, struct buf *out)
     size_t n = r->is_dry_run ? g->file.n : g->n_registered;
     buf_printf(out, "backup from %s, %s\n", g->file.backup.time,
                r->is_same_registry ? "taken from this registry" : "taken from a different or reinitialized registry");
+    if (g->file.backup.is_stale)
+        buf_puts(out, "it is stale: its server had lost etcd, so its data may be older than that\n");
     buf_printf(out, "%zu instance%s already registered\n", r->n_present, r->n_present == 1 ? " is" : "s are");
     const char *verb = r->is_dry_run ? "would register" : "registered";
     bool has_skipped_all = g->file.n == 0 && r->skipped.n > 0;

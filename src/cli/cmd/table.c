@@ -271,7 +271,9 @@ const struct cli_command cli_commands[] = {
             "The backup is a service file that also records the time and the registry ID; - means standard output.\n"
             "FILE is replaced atomically. If the registry is empty, FILE is left unchanged and the exit status is 4.\n"
             "A FILE from another store is kept beside the new one. --rotate keeps the last seven backups, and the\n"
-            "newest of each of the last five stores.\n",
+            "newest of each of the last five stores.\n"
+            "If no server is in contact with etcd, the exit status is 1. The backup is then marked as stale, and goes\n"
+            "to FILE.stale if FILE exists.\n",
         .example = "rollcall.json",
         .options = backup_options,
         .run = cli_cmd_backup,

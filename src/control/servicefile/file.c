@@ -552,6 +552,13 @@ static int store_backup(struct decoder *d, const struct field_value *v, void *re
     return 0;
 }
 
+static int store_stale(struct decoder *d, const struct field_value *v, void *reader)
+{
+    struct service_reader *r = reader;
+    r->file->backup.is_stale = true;
+    return 0;
+}
+
 /* Reads the "overrides" of a backup. If the options do not allow overrides, it only warns. */
 static int read_overrides(struct decoder *d, const struct field_value *v, void *reader)
 {
@@ -595,6 +602,7 @@ static const struct field backup_rows[] = {
     {"version", FIELD_ANY, .store = skip_field}, /* read_root has checked it. */
     {"registry", FIELD_STRING, store_backup, .arg = offsetof(struct service_file_backup, registry)},
     {"time", FIELD_STRING, store_backup, .arg = offsetof(struct service_file_backup, time)},
+    {"stale", FIELD_FLAG, .store = store_stale},
 };
 static const struct field_table backup_table = {"a backup", backup_rows, ARRAY_LEN(backup_rows)};
 

@@ -40,6 +40,7 @@ describe_backup() {
         def section($heading): select(length > 0)
             | $heading, "  \(.[:20][])", (length - 20 | select(. > 0) | "  and \(.) more");
         "The backup is from \(.backup.time), \(age) ago.",
+        (select(.backup.stale) | "It is stale: its server had lost etcd, so its data may be older than that."),
         ([(.overrides[]?.host // empty | "host \(.)"), (.services[] | select(.draining) | "\(.name) \(.id)")]
             | section("It has these drains, which may have ended since:")),
         ([.services[] | select(.lease == null and .checks == null) | "\(.name) \(.id) at \(.address)"]

@@ -154,12 +154,13 @@ def test_a_backup_has_the_writes_of_other_nodes_or_says_that_it_may_not(cluster)
         behind.call("REGISTER", "web", "10.0.0.1", 80, "ID", "early", "TTL", 0)
         proxy.block()
         c[0].call("REGISTER", "web", "10.0.0.2", 80, "ID", "late", "TTL", 0)
-        rescued = behind.cli("backup", "-")  # It may be all that is left of a lost etcd.
+        rescued = behind.cli("backup", "-", check=False)  # It may be all that is left of a lost etcd.
         assert '"early"' in rescued.stdout and "may lack the latest changes" in rescued.stderr
+        assert rescued.returncode == 1
 
         def current_backup():
-            done = behind.cli("backup", "-")
-            return "may lack" not in done.stderr and done.stdout
+            done = behind.cli("backup", "-", check=False)
+            return done.returncode == 0 and done.stdout
         proxy.unblock()
         assert '"late"' in wait_until(current_backup)
 

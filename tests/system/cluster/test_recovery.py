@@ -208,13 +208,18 @@ def test_a_cluster_is_rebuilt_on_a_server_whose_etcd_has_lost_its_data(boot):
     create_servers(a, b)
     app.join(a, "invite --host app --write web")
     a.run("rollcall register db 10.0.0.9 80 --ttl 0")
-    backup, ca_key = save(a)
+    _, ca_key = save(a)
+    b.run("rollcall backup --rotate /var/backups/rollcall; rollcall register late 10.0.0.8 80 --ttl 0")
     a.run("systemctl stop etcd")
-    b.run("systemctl stop etcd; rm -r /var/lib/etcd/rollcall; cat >/run/backup.json", backup)
+    b.run("systemctl stop etcd; rm -r /var/lib/etcd/rollcall")
     b.run(f"install -m 600 /dev/stdin {b.state}/ca-key.pem", ca_key)
-    assert f"rollcalld on {a.address}" in b.refusal(f"{RESTORE} --yes")
+    assert ".json.stale" in b.refusal("rollcall backup --rotate /var/backups/rollcall")
+    rescue = """backup=/var/backups/rollcall/$(ls /var/backups/rollcall | tail -n 1)
+        rollcall cluster init --restore "$backup" --yes"""
+    assert f"rollcalld on {a.address}" in b.refusal(rescue)
     a.power_off()
-    b.run(f"{RESTORE} --yes")
+    assert "It is stale" in b.run(rescue).stderr
+    assert b.resolve(b, "late") == ["10.0.0.8"]
 
     app.run(f"rollcall cluster refresh {b.address}")
     app.add_service("web")
