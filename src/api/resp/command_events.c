@@ -163,7 +163,8 @@ enum command_outcome command_silence(struct command_call *call)
 
     if (call->argc == 1)
         return list_silences(call);
-    struct silence_request request = {.service = call->argv[1].text, .client = &call->client->access};
+    struct silence_request request = {
+        .service = call->argv[1].text, .client = &call->client->access, .is_in_cluster = s->cluster != NULL};
     if (!command_authorize(call, RIGHT_WRITE, request.service))
         return COMMAND_REPLIED;
     if (call->argc == 2)

@@ -120,6 +120,13 @@ static bool find_pending(const struct reply_fifo *f, uint32_t seq, uint32_t *ahe
     return *ahead < f->tail - f->head && slot(f, f->head + *ahead)->text == NULL;
 }
 
+bool reply_fifo_awaits(const struct reply_fifo *f, uint32_t seq, enum event_type type)
+{
+    uint32_t ahead;
+
+    return find_pending(f, seq, &ahead) && slot(f, f->head + ahead)->type == type;
+}
+
 void reply_fifo_fill_ready(struct reply_fifo *f, uint32_t seq, const void *data, size_t len, struct resp_writer *out)
 {
     uint32_t ahead;

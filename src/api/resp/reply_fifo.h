@@ -45,6 +45,8 @@ static inline uint32_t reply_fifo_len(const struct reply_fifo *f) /* Counts the 
 uint32_t reply_fifo_push(struct reply_fifo *f, enum event_type type);
 /* Queues a copy of an encoded reply behind the pending ones. The queue must not be full. */
 void reply_fifo_push_ready(struct reply_fifo *f, const void *data, size_t len);
+/* Returns true if request `seq` is pending, and is an event of this type. */
+bool reply_fifo_awaits(const struct reply_fifo *f, uint32_t seq, enum event_type type);
 /* Completes request `seq`; an unknown `seq` is ignored. At the head of the queue, the reply and any completed replies
  * after it are written to `out`. Otherwise it is buffered. Returns 0, or ERR_SPACE if it is too long for that; the
  * caller must then close the connection. */

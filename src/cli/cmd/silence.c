@@ -6,7 +6,10 @@
 #include "base/duration.h"
 #include "cli/cmd/table.h"
 #include "cli/input/service.h"
+#include "cli/server_tour.h"
 #include "client/cmdline/screen.h"
+
+#define SILENCE_ARGC 4
 
 enum { KEY_NOTE = 1 };
 
@@ -47,10 +50,86 @@ static void warn_if_unregistered(struct cli *cli, const char *service)
         fprintf(stderr, "warning: service %s has no registered instances\n", service);
 }
 
+/* A standalone server, and a node of release 4.0, reply "OK, but not saved ..." if their store fails. */
+static bool is_qualified_ok(const struct reply *r)
+{
+    return r->type == REPLY_TEXT && strcmp(r->text, "OK") != 0;
+}
+
+static bool is_cluster_node(struct client *c)
+{
+    struct reply nodes;
+    if (client_call(c, (const char *const[]){"NODES"}, 1, &nodes, NULL) != 0)
+        return true; /* This assumption does not report a success. */
+    bool has_nodes = nodes.n > 0;
+    reply_fini(&nodes);
+    return has_nodes;
+}
+
+/* Sends the request to one server. Returns false, with a line in `failures`, if the next one should be tried. Otherwise
+ * prints any error or warning, and sets the exit status. */
+static bool change_at(struct client *c, const char *const argv[SILENCE_ARGC], struct buf *failures, int *status)
+{
+    struct buf server = {0};
+    struct reply r;
+    struct err e;
+    client_write_server(c, c->server_index, &server);
+    int rc = client_call(c, argv, SILENCE_ARGC, &r, &e);
+    if (rc != 0) {
+        buf_printf(failures, "%s; the change may apply there\n", e.text);
+        buf_fini(&server);
+        return false;
+    }
+
+    bool is_unsaved = reply_is_unavailable(&r) || (is_qualified_ok(&r) && is_cluster_node(c));
+    if (is_unsaved) {
+        buf_printf(failures, "rollcalld at %s: %s\n", buf_cstr(&server), r.text);
+        *status = CLI_REFUSED;
+    } else if (is_qualified_ok(&r)) {
+        *status =
+            cli_fail(CLI_OK, "warning: the server replied: %s; repeat the command when its store works again", r.text);
+    } else {
+        *status = cli_check(argv[0], REPLY_TEXT, &r);
+    }
+    reply_fini(&r);
+    buf_fini(&server);
+    return !is_unsaved;
+}
+
+static void print_failures(struct buf *failures)
+{
+    buf_cstr(failures); /* terminates the data */
+    for (char *rest = (char *)failures->data; *rest != '\0';)
+        cli_fail(CLI_REFUSED, "%s", strsep(&rest, "\n"));
+    cli_fail(CLI_REFUSED, "no server has confirmed the change; repeat the command when one works again");
+}
+
+/* Tries the servers until one saves the change. Each of the others applies it to itself, so that in an etcd outage it
+ * still reaches the one that sends the alerts. */
+static int change(struct cli *cli, const char *const argv[SILENCE_ARGC])
+{
+    struct server_tour servers;
+    struct buf failures = {0};
+    struct err e = {.code = 0};
+    int status = CLI_UNREACHABLE;
+    bool is_settled = false;
+
+    server_tour_init(&servers, &cli->client);
+    while (!is_settled && server_tour_next(&servers, &e))
+        is_settled = change_at(&servers.client, argv, &failures, &status);
+    client_close(&servers.client);
+
+    if (e.code != 0)
+        status = cli_fail_err(&e);
+    else if (status != CLI_OK && failures.len > 0)
+        print_failures(&failures);
+    buf_fini(&failures);
+    return status;
+}
+
 int cli_cmd_silence(struct cli *cli, struct args *a)
 {
     const char *note = "";
-    struct reply r;
 
     while (cli_next_option(cli, a) != NULL)
         note = a->value;
@@ -67,14 +146,8 @@ int cli_cmd_silence(struct cli *cli, struct args *a)
     if (status != CLI_OK)
         return status;
 
-    const char *const argv[] = {"SILENCE", a->operands[0], a->operands[1], note};
-    status = cli_request(cli, argv, 4, REPLY_TEXT, &r);
-    if (status != CLI_OK)
-        return status;
-
-    if (strcmp(r.text, "OK") != 0)
-        cli_fail(CLI_OK, "warning: the server replied: %s; repeat the command when its store works again", r.text);
-    reply_fini(&r);
-    warn_if_unregistered(cli, a->operands[0]);
-    return CLI_OK;
+    status = change(cli, (const char *const[SILENCE_ARGC]){"SILENCE", a->operands[0], a->operands[1], note});
+    if (status == CLI_OK)
+        warn_if_unregistered(cli, a->operands[0]);
+    return status;
 }

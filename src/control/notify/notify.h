@@ -35,6 +35,7 @@ struct silence_request {
     const char *duration;               /* such as "2h"; "0" ends the silence */
     const char *note;                   /* may be NULL */
     const struct access_client *client; /* must have the right to write `service` */
+    bool is_in_cluster;
 };
 
 struct notify_callbacks {
@@ -127,6 +128,8 @@ int notify_silence(struct notify *n, const struct notify_silence *s, const struc
  * in *out before the next request. The silence applies even if the event fails. */
 int notify_request_silence(struct notify *n, struct registry *r, const struct silence_request *request,
                            const struct loop_time *t, struct event *out, struct err *e) MUST_CHECK;
+/* Describes a request whose event has failed at the cluster node `node`, with the result `reply`. Returns its code. */
+int silence_describe_failure(const char *node, const struct effect *reply, struct err *e);
 /* Returns true if a silence applies to the service. */
 bool silence_covers_service(const struct notify *n, const char *name);
 /* Gets the active silence at the zero-based `index`. Returns false if the index is out of range. */

@@ -1,6 +1,7 @@
 /* Silences suppress a service's notifications for a limited time. Each is a setting with the value
  * "AUTHOR UNTIL NOTE", or "AUTHOR UNTIL:TOKEN NOTE" if a token without admin rights has created it. An operator needs
- * silences during an outage, so a request applies on this node before its write, and even if that fails.
+ * silences during an outage, so a request applies on this node before its write, and even if that fails. In a
+ * cluster that is an error, because another node may send the alerts.
  *
  * A store can also have the same value, without the author, as key-value state. Such a silence is loaded,
  * and deleted there when it ends or is replaced. A setting takes precedence. */
@@ -191,6 +192,23 @@ int notify_silence(struct notify *n, const struct notify_silence *s, const struc
     return 0;
 }
 
+/* Other nodes may have an unsaved silence, and would not hear of the deletion of a setting that does not exist. So this
+ * first writes one that has already ended. */
+static void announce_end(struct notify *n, const char *name, const char *author, const struct actor *actor)
+{
+    struct silence ended = {.until_us = 0};
+    CSTR_COPY(ended.author, author);
+    const struct event write = setting_event(n, name, &ended, actor);
+    n->callbacks.submit(n->callbacks.arg, &write);
+}
+
+int silence_describe_failure(const char *node, const struct effect *reply, struct err *e)
+{
+    return err_set(e, reply->u.reply.code,
+                   "not saved, so the change applies only on the node %s, until it restarts: %s", node,
+                   reply->u.reply.text);
+}
+
 int notify_request_silence(struct notify *n, struct registry *r, const struct silence_request *request,
                            const struct loop_time *t, struct event *out, struct err *e)
 {
@@ -219,12 +237,19 @@ int notify_request_silence(struct notify *n, struct registry *r, const struct si
     if (rc != 0)
         return rc;
 
+    rc = notify_check_pattern(request->service, e);
+    if (rc != 0)
+        return rc;
+    char folded[SERVICE_NAME_MAX + 1];
+    const struct silence *old = find(n, label_fold(request->service, folded));
+    bool was_saved = old != NULL && old->storage == SILENCE_SAVED;
+
     rc = notify_silence(n, &silence, t, e);
     if (rc != 0)
         return rc;
 
-    char folded[SERVICE_NAME_MAX + 1];
-    label_fold(request->service, folded);
+    if (duration_ms == 0 && request->is_in_cluster && !was_saved)
+        announce_end(n, folded, silence.author, actor);
     *out = setting_event(n, folded, find(n, folded), actor);
     if (duration_ms == 0) /* The registry counts only the settings that it writes. */
         quota_count_value(r, actor, strlen(silence.note), t->now_ms);

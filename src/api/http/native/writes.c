@@ -245,7 +245,8 @@ enum http_outcome api_silence(struct http_call *call)
     const struct silence_request request = {.service = call->args[0],
                                             .duration = http_param(call, "duration"),
                                             .note = http_param(call, "note"),
-                                            .client = &call->access};
+                                            .client = &call->access,
+                                            .is_in_cluster = context.nodes != NULL};
     struct json j;
     struct err e;
 
@@ -261,6 +262,11 @@ enum http_outcome api_silence(struct http_call *call)
         if (rc != 0)
             return http_fail(call, status_of(rc), "%s", e.text);
         return HTTP_EVENT;
+    }
+
+    if (call->result->u.reply.code != 0 && request.is_in_cluster) {
+        silence_describe_failure(context.nodes->self->name, call->result, &e);
+        return http_fail(call, 503, "%s", e.text);
     }
 
     api_begin(call, &j);

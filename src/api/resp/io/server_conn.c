@@ -214,6 +214,12 @@ static void on_ready(struct ev_loop *loop, ev_io *io, int events)
 
 /* ── replies ── */
 
+static void write_error(struct resp_writer *w, const void *arg)
+{
+    const struct err *e = arg;
+    resp_error(w, err_prefix(e->code), e->text);
+}
+
 void conn_reply(struct conn *c, uint32_t seq, const struct effect *reply)
 {
     struct resp_writer w = conn_writer(c, &c->out);
@@ -224,6 +230,14 @@ void conn_reply(struct conn *c, uint32_t seq, const struct effect *reply)
         if (c->out.failed)
             conn_abort(c);
         conn_mark_dirty(c);
+        return;
+    }
+    const struct command_cluster *cluster = c->server->shared.cluster;
+    bool has_failed_in_cluster = reply->u.reply.code != 0 && cluster != NULL;
+    if (has_failed_in_cluster && reply_fifo_awaits(&c->pending, seq, EVENT_SILENCE)) {
+        struct err e;
+        silence_describe_failure(cluster->nodes->self->name, reply, &e);
+        conn_reply_with(c, seq, write_error, &e);
         return;
     }
     if (c->sync == SYNC_REQUESTED) /* the sync is the only outstanding request, so this is its reply */

@@ -170,7 +170,8 @@ def test_a_silence_says_whether_it_is_saved(cluster):
     wait_until(lambda: silences(c[1]) == [("db*", "anonymous", True)])
 
     c.etcd.members[0].kill()
-    assert "not saved" in rollcall(c[0], "--timeout", "20s", "silence", "web*", "2h")
+    done = c[0].cli("--timeout", "20s", "silence", "web*", "2h", check=False)
+    assert done.returncode == 1 and "not saved" in done.stderr
     assert silences(c[0]) == [("db*", "anonymous", True), ("web*", "anonymous", False)]
 
 
