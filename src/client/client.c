@@ -348,7 +348,7 @@ void client_init(struct client *c, const struct client_options *options)
     c->tls = NULL;
     c->options = options;
     c->is_overloaded = false;
-    c->freshness = (struct client_freshness){.source = FRESHNESS_UNTOLD};
+    c->freshness = (struct client_freshness){.is_known = false};
     c->wait = (struct client_wait){.deadline_ms = UINT64_MAX, .interrupt_fd = -1};
 }
 
@@ -531,7 +531,7 @@ static int send_hello(struct client *c, struct err *e)
     c->is_operator = reply_field_is_true(&hello, "operator");
     c->has_local_rights = !c->is_operator && reply_field(&hello, "operator") != NULL;
     if (rc == 0)
-        rc = client_freshness_begin(c, &hello, e);
+        client_freshness_note(c, &hello);
     reply_fini(&hello);
     return rc;
 }

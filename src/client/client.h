@@ -55,8 +55,8 @@ struct client_wait {
 
 /* What the connected server has last said about its data; see client/freshness.h. */
 struct client_freshness {
-    enum { FRESHNESS_UNTOLD, FRESHNESS_IN_HELLO, FRESHNESS_IN_INFO } source;
     uint64_t answered_ms;
+    bool is_known;  /* its reply to HELLO says whether it is fresh */
     bool is_asking; /* the reply to the next question is outstanding */
     bool is_stale;
     bool is_outage;     /* the server's neighbours are no better off, although other nodes may be */

@@ -32,32 +32,27 @@ static bool has_choice(const struct client *c)
 
 static int send_question(struct client *c, struct err *e)
 {
-    static const char *const hello[] = {"HELLO", "3"}, *const info[] = {"INFO", "cluster"};
     struct buf request = {0};
-    client_encode(&request, c->freshness.source == FRESHNESS_IN_HELLO ? hello : info, 2);
+    client_encode(&request, (const char *const[]){"HELLO", "3"}, 2);
     int rc = client_send(c, &request, e);
     buf_fini(&request);
     c->freshness.is_asking = true;
     return rc;
 }
 
-/* Notes the reply to either question. One that does not say it, such as a standalone server's error, ends them. */
-static void note_answer(struct client *c, const struct reply *answer)
+void client_freshness_note(struct client *c, const struct reply *hello)
 {
-    char fresh[sizeof("1")];
     struct client_freshness *f = &c->freshness;
     uint64_t now_ms = clock_mono_ms();
     uint64_t search_ms = f->is_outage ? f->search_ms : now_ms + OUTAGE_PATIENCE_MS;
-    *f = (struct client_freshness){.source = FRESHNESS_UNTOLD, .answered_ms = now_ms, .search_ms = search_ms};
-    if (reply_field(answer, "fresh") != NULL) {
-        f->source = FRESHNESS_IN_HELLO;
-        f->is_stale = !reply_field_is_true(answer, "fresh");
-        f->is_outage = reply_field_is_true(answer, "outage");
-        c->is_overloaded = reply_field_is_true(answer, "overloaded");
-    } else if (answer->type == REPLY_TEXT && server_info_field(answer->text, "fresh", fresh, sizeof(fresh))) {
-        f->source = FRESHNESS_IN_INFO;
-        f->is_stale = strcmp(fresh, "0") == 0;
-    }
+    *f = (struct client_freshness){.answered_ms = now_ms, .search_ms = search_ms};
+    if (reply_field(hello, "fresh") == NULL)
+        return;
+
+    f->is_known = true;
+    f->is_stale = !reply_field_is_true(hello, "fresh");
+    f->is_outage = reply_field_is_true(hello, "outage");
+    c->is_overloaded = reply_field_is_true(hello, "overloaded");
 }
 
 static int ask(struct client *c, struct err *e)
@@ -68,16 +63,9 @@ static int ask(struct client *c, struct err *e)
         rc = client_receive(c, &answer, e);
     if (rc != 0)
         return rc;
-    note_answer(c, &answer);
+    client_freshness_note(c, &answer);
     reply_fini(&answer);
     return 0;
-}
-
-int client_freshness_begin(struct client *c, const struct reply *hello, struct err *e)
-{
-    note_answer(c, hello);
-    bool is_older_server = hello->type != REPLY_ERROR && c->freshness.source == FRESHNESS_UNTOLD;
-    return is_older_server && has_choice(c) ? ask(c, e) : 0;
 }
 
 /* ── looking for another server ── */
@@ -95,11 +83,7 @@ static bool connect_trial(struct client *trial, struct client_options *options, 
 
 static bool is_trial_fresh(struct client *trial)
 {
-    if (client_greet(trial, NULL) != 0)
-        return false;
-    if (trial->freshness.source == FRESHNESS_UNTOLD && ask(trial, NULL) != 0)
-        return false;
-    return trial->freshness.source != FRESHNESS_UNTOLD && !trial->freshness.is_stale;
+    return client_greet(trial, NULL) == 0 && trial->freshness.is_known && !trial->freshness.is_stale;
 }
 
 /* Tries the `n` indexes in `candidates`, and overwrites them. Each round connects to whichever remaining server
@@ -161,7 +145,7 @@ bool client_freshness_is_worth_searching(const struct client *c)
 
 uint64_t client_freshness_due_ms(const struct client *c)
 {
-    bool can_ask = c->fd >= 0 && c->freshness.source != FRESHNESS_UNTOLD && !c->freshness.is_asking;
+    bool can_ask = c->fd >= 0 && c->freshness.is_known && !c->freshness.is_asking;
     return can_ask && has_choice(c) ? c->freshness.answered_ms + CHECK_INTERVAL_MS : UINT64_MAX;
 }
 
@@ -210,10 +194,10 @@ int client_freshness_receive_frame(struct client *c, struct reply *out, struct e
         if (rc != 0)
             return rc;
 
-        bool is_answer = c->freshness.is_asking && (out->is_map || out->type == REPLY_TEXT);
+        bool is_answer = c->freshness.is_asking && out->is_map;
         if (!is_answer)
             return 0;
-        note_answer(c, out);
+        client_freshness_note(c, out);
         reply_fini(out);
         rc = leave_if_stale(c, e);
         if (rc != 0)

@@ -23,9 +23,8 @@ int client_freshness_require_revision(struct client *c, uint64_t revision, struc
 
 /* ── for client.c ── */
 
-/* Notes what a new connection's reply to HELLO says, and asks a server of release 4.0, whose reply does not say it.
- * Returns 0 or an error of client_call. */
-int client_freshness_begin(struct client *c, const struct reply *hello, struct err *e) MUST_CHECK;
+/* Notes what a reply to HELLO says. */
+void client_freshness_note(struct client *c, const struct reply *hello);
 /* Looks for a fresh server other than the index `known`, and stores its index in *found. Servers that do not respond
  * cost less than half a second together, and a vain search is not repeated for some seconds. */
 bool client_freshness_find_server(const struct client *c, size_t known, size_t *found);

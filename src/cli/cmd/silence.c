@@ -50,20 +50,10 @@ static void warn_if_unregistered(struct cli *cli, const char *service)
         fprintf(stderr, "warning: service %s has no registered instances\n", service);
 }
 
-/* A standalone server, and a node of release 4.0, reply "OK, but not saved ..." if their store fails. */
+/* A standalone server replies "OK, but not saved ..." if its store fails. */
 static bool is_qualified_ok(const struct reply *r)
 {
     return r->type == REPLY_TEXT && strcmp(r->text, "OK") != 0;
-}
-
-static bool is_cluster_node(struct client *c)
-{
-    struct reply nodes;
-    if (client_call(c, (const char *const[]){"NODES"}, 1, &nodes, NULL) != 0)
-        return true; /* This assumption does not report a success. */
-    bool has_nodes = nodes.n > 0;
-    reply_fini(&nodes);
-    return has_nodes;
 }
 
 /* Sends the request to one server. Returns false, with a line in `failures`, if the next one should be tried. Otherwise
@@ -81,7 +71,7 @@ static bool change_at(struct client *c, const char *const argv[SILENCE_ARGC], st
         return false;
     }
 
-    bool is_unsaved = reply_is_unavailable(&r) || (is_qualified_ok(&r) && is_cluster_node(c));
+    bool is_unsaved = reply_is_unavailable(&r);
     if (is_unsaved) {
         buf_printf(failures, "rollcalld at %s: %s\n", buf_cstr(&server), r.text);
         *status = CLI_REFUSED;

@@ -13,7 +13,6 @@ import redis
 from agent_process import Agent
 from cli_process import CliProcess
 from http_client import http_request
-from old_release import old_programs
 from ports import free_ports
 from tcp_proxy import TcpProxy
 from waiting import TIMEOUT_S, stays, wait_until
@@ -31,11 +30,11 @@ def endpoint(address):
 class Site:
     """The nodes `lone` and `good`, with an instance of web. Clients reach both directly, and try `lone` first."""
 
-    def __init__(self, cluster, stack, programs=None):
+    def __init__(self, cluster, stack):
         self.cluster, self.stack, self.links = cluster(nodes=0), stack, []
         self.good_etcd = stack.enter_context(TcpProxy(endpoint(self.cluster.etcd.endpoints)))
-        self.good = self.add_node("good", self.good_etcd, programs)
-        self.lone = self.add_node("lone", self.add_link(self.cluster.etcd.endpoints), programs)
+        self.good = self.add_node("good", self.good_etcd)
+        self.lone = self.add_node("lone", self.add_link(self.cluster.etcd.endpoints))
         self.servers = f"{self.lone.address},{self.good.address}"
         self.good.call("REGISTER", "web", OLD, 80, "ID", "old", "TTL", 0)
         self.cluster.wait_answer("web", [OLD])
@@ -44,10 +43,10 @@ class Site:
         self.links.append(self.stack.enter_context(TcpProxy(endpoint(address))))
         return self.links[-1]
 
-    def add_node(self, name, etcd, programs):
+    def add_node(self, name, etcd):
         address = f"127.0.0.1:{free_ports(1)[0]}"
         options = {"etcd.endpoints": etcd.address, "etcd.address": self.add_link(address).address}
-        node = self.cluster.add(name, registry=address, options=options, programs=programs)
+        node = self.cluster.add(name, registry=address, options=options)
         node.address = address
         return node
 
@@ -87,9 +86,9 @@ class Site:
 
 
 @pytest.fixture
-def open_site(cluster):
+def site(cluster):
     with contextlib.ExitStack() as stack:
-        yield lambda programs=None: Site(cluster, stack, programs)
+        yield Site(cluster, stack)
 
 
 def is_fresh(node):
@@ -100,9 +99,7 @@ def silences(node):
     return [(row["service"], row["saved"]) for row in json.loads(node.cli("silence", "--json").stdout)]
 
 
-@pytest.mark.parametrize("has_old_servers", [False, pytest.param(True, marks=pytest.mark.extended)])
-def test_readers_leave_a_stale_node_unless_it_is_the_last(open_site, tmp_path, has_old_servers):
-    site = open_site(old_programs() if has_old_servers else None)
+def test_readers_leave_a_stale_node_unless_it_is_the_last(site, tmp_path):
     hosts = tmp_path / "hosts"
     export = site.export(hosts)
     watch, events = site.start("watch", "web"), site.start("events", "--follow", "web")
@@ -138,8 +135,7 @@ def test_readers_leave_a_stale_node_unless_it_is_the_last(open_site, tmp_path, h
     assert OLD in (tmp_path / "later").read_text()
 
 
-def test_a_token_and_an_idle_agent_find_the_fresh_node(open_site, tmp_path):
-    site = open_site()
+def test_a_token_and_an_idle_agent_find_the_fresh_node(site, tmp_path):
     agent = Agent([site.lone, site.good], tmp_path)
     agent.start()
     site.stack.callback(agent.kill)
@@ -154,8 +150,7 @@ def test_a_token_and_an_idle_agent_find_the_fresh_node(open_site, tmp_path):
     site.run("--token-file", token, "pick", "web", status=1)
 
 
-def test_a_stale_backup_fails_and_replaces_no_good_one(open_site, server, tmp_path):
-    site = open_site()
+def test_a_stale_backup_fails_and_replaces_no_good_one(site, server, tmp_path):
     file, daily = tmp_path / "backup.json", tmp_path / "daily"
     site.cut_off_and_deploy()
     site.run("backup", file)
@@ -185,8 +180,7 @@ def test_a_stale_backup_fails_and_replaces_no_good_one(open_site, server, tmp_pa
     assert NEW in rescue.read_text() and OLD not in rescue.read_text()
 
 
-def test_a_silence_is_saved_at_the_next_server_or_fails(open_site):
-    site = open_site()
+def test_a_silence_is_saved_at_the_next_server_or_fails(site):
     site.run("silence", "db", "1h")
     wait_until(lambda: silences(site.good))
     site.cut_off_and_deploy()
@@ -203,8 +197,7 @@ def test_a_silence_is_saved_at_the_next_server_or_fails(open_site):
             site.lone.call("SILENCE", "api", duration)
 
 
-def test_an_etcd_outage_moves_no_client_and_lets_the_operator_silence_all_nodes(open_site, tmp_path):
-    site = open_site()
+def test_an_etcd_outage_moves_no_client_and_lets_the_operator_silence_all_nodes(site, tmp_path):
     with TcpProxy(endpoint(site.good.address)) as second:
         servers = f"{site.lone.address},{second.address}"
         export, watch = site.export(tmp_path / "hosts", servers), site.start("watch", servers=servers)
