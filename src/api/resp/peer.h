@@ -41,7 +41,7 @@ enum peer_kind {
     PEER_FEED,        /* the part `id` of the response to the request `serial`, at the offset `value` */
     PEER_HEARD,       /* the sender has received a renewal of the instance while etcd accepts no writes */
     PEER_SUSPICION,   /* tells the owner to apply an EVENT_SUSPICION; `value` is 1 to raise it, or 0 to clear it */
-    PEER_STALE,       /* the node `id`, which may be the sender, marks its responses as stale */
+    PEER_STALE,       /* the node `id` is stale; a PEER_PING says the same of its sender */
     PEER_KINDS
 };
 

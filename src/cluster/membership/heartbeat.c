@@ -168,12 +168,12 @@ static bool conclude(struct membership *m, struct node *n)
 static void monitor(struct membership *m, struct node *n, uint64_t watched)
 {
     struct heartbeat *beat = &n->heartbeat;
-    beat->is_watched = is_in_ring(n) && distance(m, n) <= watched;
+    bool is_watched = is_in_ring(n) && distance(m, n) <= watched;
     bool is_reported = is_in_ring(n) && m->ctx->now_ms < beat->reported_until_ms;
-    if (beat->is_watched && beat->needs_report)
+    if (is_watched && beat->needs_report)
         report_failure(m, n);
     beat->needs_report = false;
-    if (beat->is_watched || is_reported) {
+    if (is_watched || is_reported) {
         ping_if_due(m, n);
     } else {
         beat->has_failed = false;
@@ -217,5 +217,6 @@ bool heartbeat_begin(struct membership *m)
         if (conclude(m, n))
             has_changed = true;
     }
+    staleness_tell_leader(m);
     return has_changed;
 }

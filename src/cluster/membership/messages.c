@@ -19,7 +19,7 @@ void node_ping(const struct node *n, peer_done_fn *done, void *arg)
 {
     const struct proxy_request q = {.kind = PEER_PING,
                                     .service = "",
-                                    .id = "",
+                                    .id = staleness_is_announced(n->membership) ? n->membership->self->name : "",
                                     .value = n->membership->ctx->own_wall_ms,
                                     .has_backlog = n->membership->ctx->has_backlog,
                                     .status = outage_own_status(n->membership)};

@@ -1,8 +1,8 @@
 /* Lets all nodes know that one of them serves old data. Its etcd session does not show that, because keepalives are
  * small and need no current member, so they can succeed while the watch delivers nothing.
  *
- * A stale node tells the leader and the nodes that it pings. A current node that hears it tells all others, to which
- * the stale one may be unable to connect. In an etcd outage no node is current, so the traffic stays linear. */
+ * A stale node says so in its pings. A current node that hears it tells all others, to which the stale one may be
+ * unable to connect. In an etcd outage no node is current, so there are no further messages. */
 #include "cluster/membership/private.h"
 
 #include "cluster/membership/messages.h"
@@ -15,20 +15,19 @@ static void tell(struct membership *m, const struct node *to, const struct node 
     message_send(m, to, (struct proxy_request){.kind = PEER_STALE, .service = "", .id = stale->name});
 }
 
-/* The first message waits, because a new process counts as stale until etcd has confirmed its initial load. */
-static void announce_own(struct membership *m)
+/* A new process counts as stale until etcd has confirmed its initial load, which is not worth telling. */
+bool staleness_is_announced(const struct membership *m)
 {
-    if (!m->self->staleness.is_stale) {
-        m->stale_message_ms = m->ctx->now_ms + INTERVAL_MS;
-        return;
-    }
-    if (!context_due_or_schedule(m->ctx, m->stale_message_ms))
-        return;
+    return m->self->staleness.is_stale && m->ctx->now_ms >= m->not_stale_ms + INTERVAL_MS;
+}
 
+void staleness_tell_leader(struct membership *m)
+{
+    bool may_be_current = leader_node(m) != NULL && !m->node_list.is_outage_shared;
+    if (!staleness_is_announced(m) || !may_be_current || !context_due_or_schedule(m->ctx, m->stale_message_ms))
+        return;
     m->stale_message_ms = context_schedule_in(m->ctx, INTERVAL_MS);
-    LIST_FOR_EACH (const struct node, n, &m->nodes, link)
-        if (n->heartbeat.is_watched || n == leader_node(m))
-            tell(m, n, m->self);
+    tell(m, leader_node(m), m->self);
 }
 
 void staleness_receive(struct membership *m, const struct node *from, const struct proxy_request *q)
@@ -63,7 +62,8 @@ void staleness_begin(struct membership *m, bool is_self_stale)
         n->info.is_behind = is_behind;
         n->staleness.is_stale = node_is_self(n) ? is_self_stale : m->ctx->now_ms < n->staleness.stale_until_ms;
     }
-    announce_own(m);
+    if (!is_self_stale)
+        m->not_stale_ms = m->ctx->now_ms;
 }
 
 uint64_t node_given_up_ms(const struct node *n)
