@@ -57,7 +57,7 @@ static const struct metric rows[] = {
     {"compact_seconds", NULL, "Value of [etcd] compact.", AT(compact_s)},
     {"compaction_failing", NULL, "On the leader, why the latest compaction failed, or empty.", AT(compaction_error)},
     {"partition", NULL, "A live node or a healthy instance that this node cannot reach, or empty.", AT(partition)},
-    {"node<n>", NULL, "One line per node: name, address, live, leader, self, instances, stale and unreachable.",
+    {"node<n>", NULL, "Per node: name, address, live, leader, self, instances, stale and unreachable.",
      .emit = emit_nodes},
     {"nodes", NULL, "Known cluster nodes.", AT(nodes)},
     {NULL, "rollcall_cluster_nodes", "Cluster nodes that have an etcd session and respond.", AT(live_nodes)},
