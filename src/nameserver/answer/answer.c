@@ -72,10 +72,16 @@ static bool has_subnet(const struct response *resp)
     return (resp->q->extras & QUERY_SUBNET) != 0;
 }
 
+/* Returns the bytes that are kept free for the stale mark. Resolvers take a response without it for a current one. */
+static size_t stale_mark_len(const struct response *resp)
+{
+    return (resp->q->extras & QUERY_STALE) != 0 ? sizeof(ede_stale) : 0;
+}
+
 /* Returns the total size of the EDNS options that must not be omitted from the response. */
 __attribute__((noinline)) static size_t options_len(const struct response *resp)
 {
-    size_t len = 0;
+    size_t len = stale_mark_len(resp);
     if (has_cookie(resp))
         len += COOKIE_OPTION_LEN;
     if (has_keepalive(resp))
@@ -150,7 +156,7 @@ __attribute__((noinline)) static void put_options(struct response *resp)
     }
     if (has_subnet(resp))
         put_subnet(resp);
-    if (resp->ede != NULL)
+    if (resp->ede != NULL && total_room(resp) >= resp->ede_len + stale_mark_len(resp))
         put_ede(resp, resp->ede, resp->ede_len);
     if ((resp->q->extras & QUERY_STALE) != 0 && (resp->flags & DNS_AA) != 0)
         put_ede(resp, ede_stale, sizeof(ede_stale));
@@ -557,6 +563,16 @@ static void record_query(const struct answer_batch *b, const struct pending *p)
         atomic_store_explicit(&service->queried_s, now_s, memory_order_relaxed);
 }
 
+static bool is_stale_view(enum answer_db_view view)
+{
+    return view == VIEW_STALE || view == VIEW_SAVED;
+}
+
+bool answer_is_stale(const struct answer_reader *r)
+{
+    return is_stale_view(atomic_load_explicit(&r->db->view, memory_order_acquire));
+}
+
 /* Applies the freshness of the registry data to the batch's name lookups. Records them, marks them as stale if the view
  * asks for that, and diverts those for local names to answer_not_ready while the registry is loading. */
 __attribute__((noinline, cold)) static void apply_view(struct answer_batch *b)
@@ -567,7 +583,7 @@ __attribute__((noinline, cold)) static void apply_view(struct answer_batch *b)
         if (p->kind != PENDING_NAME)
             continue;
         record_query(b, p);
-        if (b->view == VIEW_STALE || b->view == VIEW_SAVED)
+        if (is_stale_view(b->view))
             p->q.extras |= QUERY_STALE;
         if (is_loading && needs_registry(b->resp.snapshot, &b->items[i], &p->q))
             p->kind = PENDING_NOT_READY;

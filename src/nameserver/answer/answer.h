@@ -69,6 +69,8 @@ struct answer_item {
 
 /* Writes the NSID option (RFC 5001). Returns its length, or 0 if it exceeds `cap` bytes or has_chaos is not set. */
 size_t answer_nsid(const struct answer_reader *r, uint8_t *out, size_t cap);
+/* Returns true while the responses for local names carry the Extended DNS Error "Stale Answer". */
+bool answer_is_stale(const struct answer_reader *r);
 
 /* Answers n <= ANSWER_BATCH queries on the reader's thread. Batching overlaps the memory latency of the lookups. */
 void answer_batch(struct answer_reader *r, const struct answer_request *rq, struct answer_item *items, size_t n);

@@ -52,7 +52,7 @@ size_t answer_db_retired(const struct answer_db *db);
 enum answer_db_view {
     VIEW_CURRENT,
     VIEW_BEHIND, /* Answered like VIEW_CURRENT. From here on, workers record the queried services. */
-    VIEW_STALE,  /* EDNS responses carry EDE 3 if it fits. */
+    VIEW_STALE,  /* EDNS responses carry EDE 3. */
     VIEW_SAVED,  /* From an earlier process. Like VIEW_STALE, but names without records fail over or get SERVFAIL. */
     VIEW_NONE,   /* Not loaded yet. Local names get SERVFAIL unless a zone file defines them. */
 };

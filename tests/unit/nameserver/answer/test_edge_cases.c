@@ -12,6 +12,7 @@
 #include <ldns/ldns.h>
 
 #include "base/rng.h"
+#include "dns/header.h"
 #include "dns/wire.h"
 #include "tests/lib/c/dns_fixture.h"
 
@@ -433,10 +434,10 @@ static void stale_view_adds_ede(void **state)
     assert_false(has_ede(send_udp(), EDE_STALE));
 }
 
-/* The Stale Answer EDE option is omitted if it does not fit. It never displaces a record. */
-static void stale_ede_never_displaces_records(void **state)
+/* Resolvers take a response without the option for a current one, so even a full response has it. */
+static void stale_ede_displaces_one_record_at_most(void **state)
 {
-    unsigned n_with_ede = 0, n_without_ede = 0;
+    unsigned n_displaced = 0;
     for (int i = 0; i < 20; i++) {
         char id[16], address[32];
         /* Equal-length IDs keep the response size constant as the records rotate. */
@@ -447,19 +448,18 @@ static void stale_ede_never_displaces_records(void **state)
     dns_fixture_flush(&fixture);
     for (uint16_t size = 700; size < 760; size++) {
         const struct test_query q = {.name = "many.service.local", .type = DNS_SRV, .has_edns = true, .udp_size = size};
-        uint8_t counts[8];
         query_len = test_query_encode(query, &q);
         answer_db_set_view(fixture.answer_db, VIEW_CURRENT);
         size_t len = send_udp();
-        memcpy(counts, fixture.packet + 4, sizeof(counts));
+        uint32_t n_records = dns_record_count(fixture.packet);
         answer_db_set_view(fixture.answer_db, VIEW_STALE);
         size_t stale_len = send_udp();
-        assert_memory_equal(fixture.packet + 4, counts, sizeof(counts));
-        assert_true(stale_len <= size && (stale_len == len || stale_len == len + 6));
-        n_with_ede += stale_len > len;
-        n_without_ede += stale_len == len;
+        assert_true(stale_len <= size && has_ede(stale_len, EDE_STALE));
+        bool has_room = len + 6 <= size;
+        assert_int_equal(dns_record_count(fixture.packet), has_room ? n_records : n_records - 1);
+        n_displaced += !has_room;
     }
-    assert_true(n_with_ede > 0 && n_without_ede > 0);
+    assert_true(n_displaced > 0);
 }
 
 static void unsynced_node_returns_servfail(void **state)
@@ -499,7 +499,7 @@ int main(void)
         ROW(response_flags_are_correct),
         ROW(tcp_response_has_keepalive_option),
         ROW(stale_view_adds_ede),
-        ROW(stale_ede_never_displaces_records),
+        ROW(stale_ede_displaces_one_record_at_most),
         ROW(unsynced_node_returns_servfail),
         ROW(fuzzed_queries_get_valid_responses),
     };

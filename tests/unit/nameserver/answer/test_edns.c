@@ -120,14 +120,14 @@ static void records_make_room_for_the_required_options(void **state)
     }
 }
 
-static void extended_error_is_omitted_if_it_does_not_fit(void **state)
+static void stale_mark_is_kept_if_the_records_do_not_fit(void **state)
 {
     answer_db_set_view(f.answer_db, VIEW_STALE);
     struct exchange x = {.query = web};
     x.cap = exchange_run(&f, &x).len;
     assert_string_equal(run(&x), ANSWER "opt ede 3\n");
     x.cap--;
-    assert_string_equal(run(&x), ANSWER);
+    assert_string_equal(run(&x), "NOERROR aa tc\nopt ede 3\n");
 }
 
 /* The buffer breaks the documented minimum, and has room only for the query. */
@@ -403,7 +403,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(cookie_is_returned_if_the_server_has_a_secret, setup, teardown),
         cmocka_unit_test_setup_teardown(subnet_is_echoed_to_trusted_resolvers, setup, teardown),
         cmocka_unit_test_setup_teardown(records_make_room_for_the_required_options, setup, teardown),
-        cmocka_unit_test_setup_teardown(extended_error_is_omitted_if_it_does_not_fit, setup, teardown),
+        cmocka_unit_test_setup_teardown(stale_mark_is_kept_if_the_records_do_not_fit, setup, teardown),
         cmocka_unit_test_setup_teardown(response_never_exceeds_the_buffer, setup, teardown),
         cmocka_unit_test_setup_teardown(queries_get_servfail_before_the_first_configuration, setup, teardown),
         cmocka_unit_test_setup_teardown(limited_client_must_prove_its_address, setup, teardown),
