@@ -30,6 +30,10 @@ libforward_a_SOURCES = \
 	src/nameserver/forward/share.h \
 	src/nameserver/forward/special.c \
 	src/nameserver/forward/special.h \
+	src/nameserver/forward/stale.c \
+	src/nameserver/forward/stale.h \
+	src/nameserver/forward/stale_mark.c \
+	src/nameserver/forward/stale_mark.h \
 	src/nameserver/forward/state.h \
 	src/nameserver/forward/submit.c \
 	src/nameserver/forward/submit.h \

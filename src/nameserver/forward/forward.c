@@ -1,6 +1,6 @@
 /* Manages the DNS forwarder's in-flight upstream queries, and the clients that wait for them. All slots are allocated
- * at startup and first touched when a burst needs them, so a query allocates nothing. Identical queries are coalesced
- * into one upstream query.
+ * at startup and first touched when a burst needs them, so a query allocates nothing unless it holds back a stale
+ * response. Identical queries are coalesced into one upstream query.
  *
  * A client may hold as many waiter slots as remain free, so one client gets at most half and leaves room for others.
  * A further query displaces a waiter of a flood (share.c), or else receives SERVFAIL immediately, which makes the
@@ -18,6 +18,7 @@
 #include "nameserver/forward/loop.h"
 #include "nameserver/forward/retry.h"
 #include "nameserver/forward/share.h"
+#include "nameserver/forward/stale.h"
 #include "nameserver/forward/upstream.h"
 
 #define CLUSTER_MS      1000 /* Timeout for a remote cluster, which responds from memory. */
@@ -40,10 +41,12 @@ struct forward_health forward_health(const struct forward *f, size_t server)
     uint32_t last_resorts = forward_usable_servers(f) & ~forward_replaceable_servers(f);
     uint32_t excluded = forward_looping_servers(f) & ~last_resorts;
     uint32_t search_loops = atomic_load_explicit(&f->any_search_loops, memory_order_relaxed);
+    uint32_t stale = atomic_load_explicit(&f->stale_servers, memory_order_relaxed);
     return (struct forward_health){.rtt_us = atomic_load_explicit(&upstream->rtt_us, memory_order_relaxed),
                                    .timeouts = atomic_load_explicit(&upstream->timeouts, memory_order_relaxed),
                                    .errors = atomic_load_explicit(&upstream->errors, memory_order_relaxed),
                                    .rcode = atomic_load_explicit(&upstream->rcode, memory_order_relaxed),
+                                   .is_stale = (stale & forward_server_bit(server)) != 0,
                                    .is_loop = (excluded & forward_server_bit(server)) != 0,
                                    .has_search_loop = (search_loops & forward_server_bit(server)) != 0};
 }
@@ -148,6 +151,7 @@ static void inflight_begin(struct forward *f, struct forward_inflight *inflight,
 {
     inflight->route = route;
     inflight->servers = inflight->untried = forward_eligible_servers(f, &inflight->query, route);
+    inflight->asked = inflight->without_registry = 0;
     inflight->n_attempts = inflight->round = 0;
     inflight->force_tcp = inflight->omits_opt = false;
     inflight->seed = 0;
@@ -224,6 +228,8 @@ uint8_t *forward_waiter_adapt(struct forward *f, const struct forward_waiter *w,
         *len = forward_write_status(q, &status, f->copy);
         packet = f->copy;
     }
+
+    packet = forward_stale_adapt(f, q, w->is_chase, packet, len, f->copy, w->limit);
 
     bool adds_options = w->has_cookie || w->wants_nsid;
     if (adds_options && packet != f->copy) { /* Other waiters share the packet. */
@@ -573,6 +579,8 @@ void forward_free(struct forward *f)
 {
     if (f == NULL)
         return;
+    for (uint32_t i = 0; i < f->n_pool_used; i++)
+        forward_stale_release(&f->pool[i]);
     forward_cache_free(f->cache);
     map_fini(&f->inflight);
     map_fini(&f->attempts);
@@ -605,9 +613,12 @@ void forward_configure(struct forward *f, const struct forward_options *options,
     memcpy(&f->options, options, sizeof(*options));
     f->has_clusters = false;
     f->live_route = NULL;
+    f->marking_servers = 0;
     for (size_t i = 0; i < options->table.n_routes; i++) {
         const struct forward_route *route = &f->options.table.routes[i];
         f->has_clusters |= route->is_cluster;
+        if (forward_route_heeds_mark(route))
+            f->marking_servers |= route->servers;
         if (route->is_live && f->live_route == NULL)
             f->live_route = route;
     }

@@ -81,6 +81,8 @@ struct forward_callbacks {
     enum forward_place (*locate)(void *arg, const uint8_t *name, size_t len);
     /* Writes the NSID option as answer_nsid does. May be NULL. */
     size_t (*nsid)(void *arg, uint8_t *out, size_t cap);
+    /* Returns true while the responses from local data get the stale mark. May be NULL. */
+    bool (*is_stale)(void *arg);
     /* Returns cryptographically secure random bits, for query IDs and socket selection. */
     uint64_t (*random)(void *arg);
 };
@@ -99,6 +101,7 @@ struct forward_health {
     uint32_t timeouts; /* Consecutive timeouts since the last response. */
     uint32_t errors;   /* Consecutive error responses; `rcode` is that of the latest. */
     uint32_t rcode;
+    bool is_stale;        /* The upstream is a rollcall server whose registry is out of date. */
     bool is_loop;         /* The upstream forwards queries back to this server and is not used. */
     bool has_search_loop; /* It does so for a search domain, for which its fallback is used. */
 };

@@ -8,6 +8,8 @@
  * at the first, as in a stub resolver. The next one gets its *turn* after an error, when the client repeats its query,
  * or at turn_end_ms.
  *
+ * A query that has had a response with the stale mark follows the rules of stale.c from then on.
+ *
  * To spoof a response, an attacker must guess the random ID and source port (upstream.c). A socket is closed when it
  * receives too many unmatched packets that are neither late responses nor duplicates. Its queries are retried over TCP,
  * or on another port if TCP is refused. A flood thus gets about UNMATCHED_MAX guesses instead of 65536. */
@@ -21,6 +23,7 @@
 #include "nameserver/forward/host_ptr.h"
 #include "nameserver/forward/loop.h"
 #include "nameserver/forward/share.h"
+#include "nameserver/forward/stale.h"
 #include "nameserver/forward/upstream.h"
 
 #define UNMATCHED_MAX 16
@@ -75,6 +78,7 @@ void forward_attempts_close(struct forward *f, struct forward_inflight *inflight
     for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
         if (inflight->attempts[i].is_open)
             attempt_close(f, &inflight->attempts[i], false);
+    forward_stale_release(inflight);
 }
 
 /* Closes the query's attempts at one upstream that were sent at `since_ms` or later, except on the socket `spared`. */
@@ -109,6 +113,13 @@ static const struct forward_query *query_sent(const struct forward_inflight *inf
     if (!forward_query_rename(&inflight->query, route->domain.len, &route->remote_domain, scratch))
         return &inflight->query;
     return scratch;
+}
+
+/* Returns true if the attempts have an OPT record that the client's query lacks, so that a server can mark its response
+ * as stale. Most stub resolvers do not use EDNS. */
+static bool adds_opt(const struct forward_inflight *inflight)
+{
+    return forward_route_heeds_mark(inflight->route) && !forward_query_has_opt(&inflight->query);
 }
 
 /* Returns true if TCP socket `a` should be closed before `b`: its client has more sockets, or as many and `a` is
@@ -194,12 +205,10 @@ static void count_attempt(struct forward *f, const struct forward_attempt *attem
     }
 }
 
-/* Sends the query to one upstream with a new random ID, and records the attempt. Returns false if the upstream is
- * unreachable, no socket is available, or the query has too many open attempts. The upstream counts as queried in any
- * case. */
-static bool send_attempt(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint64_t now_ms)
+bool forward_attempt_send(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint64_t now_ms)
 {
     forward_server_queried(f, server, now_ms);
+    inflight->asked |= forward_server_bit(server);
     struct forward_attempt *attempt = attempt_alloc(inflight);
     if (attempt == NULL || !forward_server_is_reachable(f, server, now_ms))
         return false;
@@ -220,6 +229,10 @@ static bool send_attempt(struct forward *f, struct forward_inflight *inflight, u
     if (inflight->omits_opt) {
         scratch = *query;
         forward_query_remove_opt(&scratch);
+        query = &scratch;
+    } else if (adds_opt(inflight)) {
+        scratch = *query;
+        forward_query_allow_mark(&scratch);
         query = &scratch;
     }
     forward_query_mix_case(query, inflight->seed, bytes);
@@ -256,11 +269,15 @@ static uint8_t take_next_server(const struct forward *f, struct forward_inflight
         inflight->untried = inflight->servers;
         inflight->round++;
     }
+    bool is_tcp = forward_inflight_uses_tcp(inflight);
+    uint32_t candidates = inflight->untried;
+    if (forward_route_heeds_mark(inflight->route))
+        candidates = forward_stale_preferred(f, candidates, is_tcp);
     uint8_t server;
     if (inflight->route->is_ordered)
-        server = (uint8_t)__builtin_ctz(inflight->untried);
+        server = (uint8_t)__builtin_ctz(candidates);
     else
-        server = forward_server_best(f, inflight->untried, forward_inflight_uses_tcp(inflight));
+        server = forward_server_best(f, candidates, is_tcp);
     inflight->untried &= ~forward_server_bit(server);
     return server;
 }
@@ -270,7 +287,7 @@ static void recheck_idle_server(struct forward *f, struct forward_inflight *infl
 {
     int due = forward_server_to_recheck(f, inflight->untried, now_ms);
     if (due >= 0)
-        send_attempt(f, inflight, (uint8_t)due, now_ms);
+        forward_attempt_send(f, inflight, (uint8_t)due, now_ms);
 }
 
 /* Returns when the turn passes on by itself. The spares share the time that the first upstream has left, so that the
@@ -324,7 +341,7 @@ static uint64_t send_next_attempt(struct forward *f, struct forward_inflight *in
 
         uint8_t server = take_next_server(f, inflight);
         inflight->n_attempts++;
-        if (!send_attempt(f, inflight, server, now_ms))
+        if (!forward_attempt_send(f, inflight, server, now_ms))
             continue;
 
         if (inflight->route->is_ordered) {
@@ -344,7 +361,11 @@ static uint64_t send_next_attempt(struct forward *f, struct forward_inflight *in
 
 void forward_attempt_next(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
 {
-    uint64_t next_ms = send_next_attempt(f, inflight, now_ms);
+    uint64_t next_ms;
+    if (inflight->held != NULL)
+        next_ms = forward_stale_ask_others(f, inflight, now_ms);
+    else
+        next_ms = send_next_attempt(f, inflight, now_ms);
     wheel_arm(&f->wheel, &inflight->timer, MIN(next_ms, inflight->deadline_ms));
 }
 
@@ -419,13 +440,17 @@ static void continue_turn(struct forward *f, struct forward_inflight *inflight, 
         return;
     }
     if (!forward_inflight_uses_tcp(inflight))
-        send_attempt(f, inflight, inflight->turn, now_ms);
+        forward_attempt_send(f, inflight, inflight->turn, now_ms);
     wheel_arm(&f->wheel, &inflight->timer, MIN(turn_timer_ms(f, inflight, now_ms), inflight->deadline_ms));
 }
 
 void forward_attempt_timeout(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
 {
     mark_timed_out(f, inflight, now_ms);
+    if (inflight->held != NULL) {
+        forward_stale_continue(f, inflight, now_ms);
+        return;
+    }
     suspect_loop(f, inflight, now_ms);
     bool has_open = has_open_attempt(inflight);
     bool is_exhausted = inflight->n_attempts >= f->options.tries && !has_open;
@@ -456,7 +481,7 @@ static void handle_spoofing(struct forward *f, uint32_t sock, uint64_t now_ms)
         uint8_t server = attempt->server;
         attempt_remove(f, attempt);
         inflight->force_tcp = true;
-        bool is_sent = send_attempt(f, inflight, server, now_ms);
+        bool is_sent = forward_attempt_send(f, inflight, server, now_ms);
         if (!is_sent && !has_open_attempt(inflight))
             forward_attempt_next(f, inflight, now_ms);
     }
@@ -476,8 +501,9 @@ static bool is_duplicate(const struct forward_socket *socket, const uint8_t *pac
 }
 
 /* Handles a packet that matches no open attempt: a duplicate, a late response, or else a possible forgery. A late
- * response shows that the upstream is alive. After UNMATCHED_MAX possible forgeries, the socket is closed and its
- * queries move to TCP. */
+ * response shows that the upstream is alive, and whether it is stale: a distant one loses every race, so all its
+ * responses to duplicates are late. After UNMATCHED_MAX possible forgeries, the socket is closed and its queries move
+ * to TCP. */
 static void handle_unmatched(struct forward *f, uint32_t sock, const uint8_t *packet, size_t len, uint64_t now_ms)
 {
     struct forward_socket *socket = &f->sockets[sock];
@@ -487,6 +513,7 @@ static void handle_unmatched(struct forward *f, uint32_t sock, const uint8_t *pa
     if (socket->n_late > 0) {
         socket->n_late--;
         forward_server_late_response(f, socket->server, now_ms);
+        forward_stale_note_late(f, socket->server, packet, len, now_ms);
         return;
     }
     socket->n_unmatched++;
@@ -512,7 +539,7 @@ static size_t rename_response(struct forward *f, const struct forward_inflight *
 static uint8_t *sanitize_response(struct forward *f, const struct forward_inflight *inflight, uint8_t *packet,
                                   size_t *len)
 {
-    *len = forward_remove_cookie(packet, *len);
+    *len = adds_opt(inflight) ? forward_remove_opt(packet, *len) : forward_remove_cookie(packet, *len);
     if (inflight->route->remote_domain.len != 0) {
         *len = rename_response(f, inflight, packet, *len);
         if (*len == 0)
@@ -549,9 +576,8 @@ static void end_race(struct forward *f, const struct forward_inflight *inflight,
             forward_server_lost_race(f, &inflight->attempts[i], now_ms);
 }
 
-/* Ends the query with a usable response from `server`, and caches it. */
-static void handle_usable(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
-                          size_t len, uint64_t now_ms)
+void forward_attempt_accept(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
+                            size_t len, uint64_t now_ms)
 {
     forward_loop_mark_usable(f, &inflight->query, server);
     end_race(f, inflight, now_ms);
@@ -571,10 +597,15 @@ static void handle_usable(struct forward *f, struct forward_inflight *inflight, 
 static void handle_error(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
                          size_t len, uint64_t now_ms)
 {
-    bool has_opt = forward_query_has_opt(&inflight->query) && !inflight->omits_opt;
+    bool has_opt = (forward_query_has_opt(&inflight->query) || adds_opt(inflight)) && !inflight->omits_opt;
     if (dns_rcode(packet) == DNS_FORMERR && has_opt) { /* The upstream lacks EDNS (RFC 6891 section 7). */
         inflight->omits_opt = true;
-        send_attempt(f, inflight, server, now_ms);
+        forward_attempt_send(f, inflight, server, now_ms);
+    }
+
+    if (inflight->held != NULL) {
+        forward_stale_continue(f, inflight, now_ms);
+        return;
     }
 
     suspect_loop(f, inflight, now_ms);
@@ -625,6 +656,7 @@ void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t l
 
     struct forward_inflight *inflight = attempt->inflight;
     uint8_t server = attempt->server;
+    bool is_stale = forward_stale_note(f, inflight, server, packet, len, now_ms);
     bool has_alternative = inflight->route->is_ordered && inflight->servers != forward_server_bit(server);
     if (has_alternative && forward_is_lame(&inflight->query, packet))
         dns_set_flags(packet, DNS_REFUSED);
@@ -645,8 +677,10 @@ void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t l
 
     if (is_error)
         handle_error(f, inflight, server, packet, len, now_ms);
+    else if (is_stale)
+        forward_stale_receive(f, inflight, server, packet, len, now_ms);
     else
-        handle_usable(f, inflight, server, packet, len, now_ms);
+        forward_attempt_accept(f, inflight, server, packet, len, now_ms);
 }
 
 void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
@@ -674,7 +708,7 @@ void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
             attempt->inflight->force_tcp = false;
         else /* An upstream that has stopped will not answer what it had received before. */
             close_attempts_at(f, attempt->inflight, attempt->server, 0, sock);
-        if (!has_current_attempt(attempt->inflight))
+        if (attempt->inflight->held != NULL || !has_current_attempt(attempt->inflight))
             forward_attempt_next(f, attempt->inflight, now_ms);
     }
 

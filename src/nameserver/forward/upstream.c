@@ -13,8 +13,7 @@
 #include "base/bucket.h"
 #include "base/minmax.h"
 
-#define RECHECK_MS      10000 /* A healthy upstream receives a duplicate query after being idle this long. */
-#define BACKOFF_MIN_MS  1000  /* Recheck interval after a timeout. Doubles per timeout, up to BACKOFF_MAX_MS. */
+#define BACKOFF_MIN_MS  1000 /* Recheck interval after a timeout. Doubles per timeout, up to BACKOFF_MAX_MS. */
 #define BACKOFF_MAX_MS  30000
 #define BACKOFF_STEPS   5        /* Timeouts after which the next doubling would exceed BACKOFF_MAX_MS. */
 #define TIMEOUT_COST_US 10000000 /* Ranking penalty for each consecutive timeout. */
@@ -53,6 +52,7 @@ void forward_server_assign(struct forward *f, size_t slot, const struct forward_
             forward_socket_retire(f, sock);
     struct forward_upstream *upstream = &f->upstreams[slot];
     upstream->server = *server;
+    atomic_fetch_and_explicit(&f->stale_servers, ~forward_server_bit(slot), memory_order_relaxed);
     atomic_store_explicit(&upstream->rtt_us, 0, memory_order_relaxed);
     atomic_store_explicit(&upstream->timeouts, 0, memory_order_relaxed);
     atomic_store_explicit(&upstream->errors, 0, memory_order_relaxed);
@@ -93,6 +93,11 @@ uint8_t forward_server_best(const struct forward *f, uint32_t servers, bool is_t
             best = i;
     }
     return best;
+}
+
+bool forward_server_has_timed_out(const struct forward *f, uint8_t server, bool is_tcp)
+{
+    return timeouts_for(&f->upstreams[server], is_tcp) > 0;
 }
 
 /* A single timeout may be packet loss, so at least two are required in total. */
@@ -140,7 +145,7 @@ static uint64_t recheck_interval_ms(const struct forward_upstream *upstream)
 {
     uint32_t timeouts = load_timeouts(upstream);
     if (timeouts == 0)
-        return RECHECK_MS;
+        return FORWARD_RECHECK_MS;
     if (timeouts > BACKOFF_STEPS)
         return BACKOFF_MAX_MS;
     return (uint64_t)BACKOFF_MIN_MS << (timeouts - 1);
@@ -166,6 +171,16 @@ uint32_t forward_server_rto_ms(const struct forward *f, uint8_t server)
     uint32_t rto_ms = (rtt_us + 4 * upstream->deviation_us) / 1000; /* RFC 6298 section 2 */
     rto_ms = MAX(rto_ms, RTO_MIN_MS);
     return MIN(rto_ms, RTO_MAX_MS);
+}
+
+/* The retransmission timeout of a distant upstream on a steady path is hardly more than its round-trip time. After a
+ * timeout, that estimate is only the time for which the upstream was awaited in vain. */
+uint32_t forward_server_last_wait_ms(const struct forward *f, uint8_t server)
+{
+    uint32_t rto_ms = forward_server_rto_ms(f, server);
+    if (load_timeouts(&f->upstreams[server]) > 0)
+        return rto_ms;
+    return MAX(rto_ms, 2 * load_rtt(&f->upstreams[server]) / 1000);
 }
 
 bool forward_server_is_reachable(const struct forward *f, uint8_t server, uint64_t now_ms)

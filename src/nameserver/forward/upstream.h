@@ -5,6 +5,8 @@
 
 #include "nameserver/forward/state.h"
 
+#define FORWARD_RECHECK_MS 10000 /* A healthy upstream receives a duplicate query after being idle this long. */
+
 /* Puts a server of unknown health into a slot that has no open attempts. Closes the sockets of the slot's previous
  * server. */
 void forward_server_assign(struct forward *f, size_t slot, const struct forward_server *server);
@@ -15,10 +17,14 @@ uint8_t forward_server_best(const struct forward *f, uint32_t servers, bool is_t
 int forward_server_to_recheck(const struct forward *f, uint32_t servers, uint64_t now_ms);
 /* Returns the retransmission timeout: how long to wait for this upstream before trying the next. */
 uint32_t forward_server_rto_ms(const struct forward *f, uint8_t server);
+/* Returns how long to wait for this upstream if there will be no retry, and a worse response is at hand. */
+uint32_t forward_server_last_wait_ms(const struct forward *f, uint8_t server);
 /* Returns false if the upstream should be skipped briefly, because a flood of queries has found it unreachable. */
 bool forward_server_is_reachable(const struct forward *f, uint8_t server, uint64_t now_ms);
 /* Records a network error over UDP, such as a closed port. It also counts as a timeout. */
 void forward_server_unreachable(struct forward *f, uint8_t server, uint64_t now_ms);
+/* Returns true if the upstream has had a timeout since its last response. */
+bool forward_server_has_timed_out(const struct forward *f, uint8_t server, bool is_tcp);
 /* Returns true if all of `servers` are timing out, so that clients should not wait for them. */
 bool forward_servers_are_down(const struct forward *f, uint32_t servers, bool is_tcp);
 /* Returns true if all of `servers` are down and have not responded for 3 s, so that they are not merely slow. */

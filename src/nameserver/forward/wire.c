@@ -213,6 +213,15 @@ size_t forward_opt_len(const uint8_t *packet, size_t len)
     return DNS_OPT_LEN + (size_t)wire_get16(opt + DNS_RR_RDLENGTH_AT);
 }
 
+size_t forward_remove_opt(uint8_t *packet, size_t len)
+{
+    size_t opt_len = forward_opt_len(packet, len);
+    if (opt_len == 0 || dns_additional_count(packet) == 0)
+        return len;
+    wire_put16(packet + DNS_ARCOUNT_AT, (uint16_t)(dns_additional_count(packet) - 1));
+    return len - opt_len;
+}
+
 int forward_ede(const uint8_t *packet, size_t len, int wanted)
 {
     const uint8_t *opt = find_opt(packet, len);

@@ -101,6 +101,8 @@ static inline void forward_set_recursion_flags(uint8_t *packet, uint16_t flags) 
 bool forward_name_equal(const uint8_t *a, const uint8_t *b, size_t len);
 /* Returns the size of the OPT record that ends the response, or 0 if there is none. */
 size_t forward_opt_len(const uint8_t *packet, size_t len);
+/* Removes the OPT record that ends the response, if there is one, and returns the new length. */
+size_t forward_remove_opt(uint8_t *packet, size_t len);
 /* Returns true if `packet` is a response to the question of `q`. Unless `seed` is 0, the name must have
  * exactly the randomised case that was sent. */
 bool forward_match_response(const struct forward_query *q, uint64_t seed, const uint8_t *packet, size_t len);

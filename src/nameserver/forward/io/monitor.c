@@ -58,6 +58,8 @@ static const char *state_of(const struct forward_health *h)
         return "unresponsive";
     if (h->errors > 0)
         return h->rcode == DNS_REFUSED ? "refusing" : "failing";
+    if (h->is_stale)
+        return "stale";
     return h->rtt_us > 0 ? "up" : "unknown";
 }
 

@@ -317,6 +317,12 @@ static size_t on_nsid(void *arg, uint8_t *out, size_t cap)
     return answer_nsid(f->reader, out, cap);
 }
 
+static bool on_is_stale(void *arg)
+{
+    const struct forwarder *f = arg;
+    return answer_is_stale(f->reader);
+}
+
 /* Returns 64 cryptographically secure bits from a buffer, which it refills from the kernel when it is empty. */
 static uint64_t on_random(void *arg)
 {
@@ -425,6 +431,7 @@ struct forwarder *forwarder_new(struct ev_loop *loop, struct answer_reader *read
                                                 .answer_locally = on_answer_locally,
                                                 .locate = on_locate,
                                                 .nsid = on_nsid,
+                                                .is_stale = on_is_stale,
                                                 .random = on_random};
 
     f->loop = loop;

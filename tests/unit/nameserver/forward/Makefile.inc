@@ -18,6 +18,7 @@ unit_tests += \
 	tests/unit/nameserver/forward/test_retry \
 	tests/unit/nameserver/forward/test_share \
 	tests/unit/nameserver/forward/test_spoofing \
+	tests/unit/nameserver/forward/test_stale \
 	tests/unit/nameserver/forward/test_submit \
 	tests/unit/nameserver/forward/test_transport \
 	tests/unit/nameserver/forward/test_upstream \
@@ -52,6 +53,7 @@ tests_unit_nameserver_forward_test_rename_SOURCES = tests/unit/nameserver/forwar
 tests_unit_nameserver_forward_test_retry_SOURCES = tests/unit/nameserver/forward/test_retry.c $(upstreams)
 tests_unit_nameserver_forward_test_share_SOURCES = tests/unit/nameserver/forward/test_share.c $(upstreams)
 tests_unit_nameserver_forward_test_spoofing_SOURCES = tests/unit/nameserver/forward/test_spoofing.c $(upstreams)
+tests_unit_nameserver_forward_test_stale_SOURCES = tests/unit/nameserver/forward/test_stale.c $(upstreams)
 tests_unit_nameserver_forward_test_submit_SOURCES = tests/unit/nameserver/forward/test_submit.c $(upstreams)
 tests_unit_nameserver_forward_test_transport_SOURCES = tests/unit/nameserver/forward/test_transport.c $(dns_fixture) $(heap) $(packets)
 tests_unit_nameserver_forward_test_transport_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)

@@ -266,7 +266,7 @@ static void cluster_is_queried_without_rd_and_is_authoritative(void **state)
     upstreams_script(&u, 'c', "db.plain.lan A", "NOERROR | db.plain.lan CNAME db.example");
     upstreams_script(&u, 'a', "db.example A", "NOERROR | db.example A 10.0.0.1");
     resolve_partial("db.lan A", 100);
-    upstreams_expect(&u, "0 own db.lan A\n0 c db.plain.lan A nord\n20 a db.example A\n40 db.lan NOERROR\n");
+    upstreams_expect(&u, "0 own db.lan A\n0 c db.plain.lan A nord opt\n20 a db.example A\n40 db.lan NOERROR\n");
     for (int i = 0; i < 2; i++) { /* From the cluster, and then from the cache. */
         assert_int_equal(resolve_partial("web.dc2.lan A", 100), i == 1);
         upstreams_expect_response(&u, "NOERROR aa rd ra | web.dc2.lan A 10.2.0.1");

@@ -182,9 +182,9 @@ static void cluster_is_authoritative_and_never_gets_rd(void **state)
     upstreams_expect_response(&u, "REFUSED rd");
     upstreams_resolve(&u, "x.corp A", 20);
     upstreams_expect_response(&u, "NOERROR rd");
-    upstreams_expect(&u,
-                     "0 b web.dc2.lan A nord\n20 web.dc2.lan NXDOMAIN\n40 b db.dc2.lan A nord\n60 db.dc2.lan REFUSED\n"
-                     "60 b x.corp A\n80 x.corp NOERROR\n");
+    upstreams_expect(
+        &u, "0 b web.dc2.lan A nord opt\n20 web.dc2.lan NXDOMAIN\n40 b db.dc2.lan A nord opt\n60 db.dc2.lan REFUSED\n"
+            "60 b x.corp A\n80 x.corp NOERROR\n");
 }
 
 static void cluster_times_out_after_one_second(void **state)

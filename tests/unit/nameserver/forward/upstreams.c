@@ -158,6 +158,11 @@ static size_t on_nsid(void *arg, uint8_t *out, size_t cap)
     return 8;
 }
 
+static bool on_is_stale(void *arg)
+{
+    return ((const struct upstreams *)arg)->is_stale;
+}
+
 static uint64_t on_random(void *arg)
 {
     return rng_u64(&((struct upstreams *)arg)->rng);
@@ -186,6 +191,7 @@ void upstreams_init(struct upstreams *u, size_t n, uint32_t outstanding)
                                                 .answer_locally = on_local_answer,
                                                 .locate = on_locate,
                                                 .nsid = on_nsid,
+                                                .is_stale = on_is_stale,
                                                 .random = on_random};
     u->forward = forward_new(&callbacks, outstanding, u->now_ms);
     forward_configure(u->forward, &u->o, u->now_ms);

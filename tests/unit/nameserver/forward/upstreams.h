@@ -78,6 +78,7 @@ struct upstreams {
     uint16_t port;                    /* Copied to subsequent requests. */
     bool has_no_ra;                   /* Copied to subsequent requests. */
     bool is_verbose;                  /* Logs the text of each query. */
+    bool is_stale;                    /* Local data is stale. */
     bool cannot_open;                 /* Opening a socket fails. */
     bool fails_over_locally;          /* Local data sends unscripted queries with RD to the cluster with number 1. */
     const char *local_domain;         /* The only local domain, or NULL. */
