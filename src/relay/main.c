@@ -146,6 +146,7 @@ int main(void)
     size_t n = MIN(inherited.n, (size_t)SOCKETS_MAX);
     for (size_t i = 0; i < n; i++)
         sockets[i] = (struct pollfd){.fd = inherited.sockets[i].fd, .events = POLLIN};
+    relay_init();
     signal(SIGCHLD, SIG_IGN); /* The kernel reaps the children. */
     for (;;)
         serve(sockets, n);

@@ -8,6 +8,7 @@ import time
 from pathlib import Path
 
 import dns.edns
+import dns.flags
 import dns.message
 import dns.rrset
 import pytest
@@ -98,6 +99,31 @@ def test_next_upstream_takes_over(relay, handler, tcp):
         assert relay.query_records(name, tcp=tcp) == [upstreams[0]]
         relay.upstreams[upstreams[0]].handler = handler
         sometimes(lambda: relay.responds_within(seconds, name, upstreams[1], tcp))
+
+
+def from_registry(address, is_stale):
+    """Returns a handler that responds as a rollcall server does."""
+    def handler(query):
+        response = found(query, address)
+        response.flags |= dns.flags.AA
+        if is_stale and query.edns == 0:
+            response.use_edns(0, options=[dns.edns.GenericOption(dns.edns.OptionType.EDE, b"\0\3")])
+        return response
+    return handler
+
+
+@both_transports
+def test_stale_server_is_a_last_resort(relay, tcp):
+    first, second = (relay.upstreams[address] for address in SERVERS)
+    first.handler, second.handler = from_registry(SERVERS[0], True), from_registry(SERVERS[1], False)
+    relay.upstreams[OWN[0]].handler = from_registry(OWN[0], True)
+    assert relay.query_records(WEB, tcp=tcp) == [SERVERS[1]] and relay.query(WEB, tcp=tcp).edns == -1
+    assert relay.query_records(EXTERNAL, tcp=tcp, use_edns=0) == [OWN[0]] and not relay.upstreams[OWN[1]].queries
+
+    second.handler = from_registry(SERVERS[1], True)
+    second.queries.clear()
+    assert [relay.query_records(WEB, tcp=tcp) for _ in range(5)] == [[SERVERS[0]]] * 5
+    assert len(second.queries) == 1
 
 
 def test_service_names_go_only_to_the_servers(relay):
