@@ -29,7 +29,7 @@ import dns.rcode
 
 import hosts
 from cluster_clients import LONG_LEASE, RENEWER_TIMEOUT_S, Client, Link, instances
-from cluster_judge import CHECK_OPTIONS, LEASE_S, Sample
+from cluster_judge import CHECK_OPTIONS, LEASE_S, RESOLVER, Sample
 from dns_client import records
 from resp_client import Error
 from waiting import wait_until
@@ -224,16 +224,17 @@ def parse(response_without_id):
 
 
 class Observer(Client):
-    """Applies `changes`, a list of (monotonic time, backend, state), and queries every node for every service."""
+    """Applies `changes`, a list of (monotonic time, backend, state), and queries every node and the resolver of
+    an application host for every service."""
 
-    def __init__(self, nodes, history, services):
+    def __init__(self, nodes, resolver_host, history, services):
         super().__init__([], history, None, "observer")
-        self.changes, self.samples, self.sent, self.sockets = [], [], [], []
+        self.changes, self.samples, self.sent, self.sockets = [], [], [], {}
         self.queries = [dns.message.make_query(f"all.{service}.service.local", "A").to_wire()[2:]
                         for service in sorted(services)]
-        for node in nodes:
-            with node.host:
-                self.sockets.append(socket.socket(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK))
+        for n, host in [*enumerate(node.host for node in nodes), (RESOLVER, resolver_host)]:
+            with host:
+                self.sockets[n] = socket.socket(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
 
     def step(self):
         while self.changes and self.changes[0][0] <= time.monotonic():
@@ -241,11 +242,11 @@ class Observer(Client):
             backend.set(state)
         id = len(self.sent).to_bytes(2, "big")
         self.sent.append(time.monotonic())
-        for s in self.sockets:
+        for n, s in self.sockets.items():
             for query in self.queries:
-                s.sendto(id + query, ("127.0.0.1", 53))
+                s.sendto(id + query, ("127.0.0.80" if n == RESOLVER else "127.0.0.1", 53))
         self.stopping.wait(SAMPLE_S)
-        for n, s in enumerate(self.sockets):
+        for n, s in self.sockets.items():
             with contextlib.suppress(BlockingIOError):
                 while response := s.recv(512):
                     sent = self.sent[int.from_bytes(response[:2], "big")]
@@ -257,6 +258,6 @@ class Observer(Client):
         return [(round(at, 1), round(delay, 1)) for at, delay in delays if at > 0 and delay > SAMPLE_S]
 
     def sees_all(self, backends):
-        """Returns whether every node has served every local backend."""
+        """Returns whether every node and the resolver have served every local backend."""
         seen = {(sample.node, address) for sample in self.samples for address in sample.addresses}
-        return all((n, b.address) in seen for n in range(len(self.sockets)) for b in backends if not b.is_remote)
+        return all((n, b.address) in seen for n in self.sockets for b in backends if not b.is_remote)

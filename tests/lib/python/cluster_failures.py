@@ -1,4 +1,5 @@
-"""Runs the cluster of cluster_faults.py with real backends under one failure at a time, and judges its DNS answers.
+"""Runs the cluster of cluster_faults.py with real backends under one failure at a time, and judges its DNS answers:
+those of each node, and those that an application host gets from its resolver.
 
     unshare --pid --mount-proc --fork --kill-child -- python3 cluster_failures.py --seed 7 --keep logs
 
@@ -12,6 +13,8 @@ import itertools
 import json
 import os
 import random
+import signal
+import tempfile
 import time
 
 import cluster_backends
@@ -19,6 +22,7 @@ import cluster_checker
 import cluster_faults
 import cluster_judge
 import hosts
+import local_resolver
 from cluster_backends import Backend, Heartbeat, Observer, Registrar, Sidecar, address_of, listener
 from cluster_clients import History, Querier, Writer, register_steady
 from cluster_faults import NODES, TIMING
@@ -78,6 +82,22 @@ def block_peers(c, n):
     return add_rule(c.hosts[n], f'oifname "eth0" tcp dport {cluster_faults.PORT} drop')
 
 
+def cut_server(c, n):
+    """Only the resolver's host still reaches the server, which is the one host that must not believe it."""
+    return add_rule(c.hosts[n], f'iifname "eth0" ip saddr != {c.resolver_host.address} drop', "input")
+
+
+def stall_server(c, n):
+    """The server does not have etcd's leader, so the others keep working. One large write stalls its connections."""
+    other = (n + 1) % NODES
+    wait_until(lambda: cluster_faults.move_leader(c, other), what="another member leads etcd")
+    undo = cluster_faults.lose_large_packets(c, n)
+    padding = [word for i in range(8) for word in ("META", f"k{i}", "x" * 250)]
+    cluster_backends.call(c.nodes[other], c.history, "REGISTER", "large", "10.0.0.1", 80, "TTL", 0,
+                          "ID", f"i{next(c.generations)}", *padding)
+    return undo
+
+
 def cut_wan(c, n):
     return cluster_faults.cut_host(c, c.dc2_host.number)
 
@@ -101,6 +121,7 @@ def change_address(c, n, stop=cluster_faults.end_node):
     def undo():
         backends = cluster_backends.settle(node, next(c.generations))
         start()
+        c.follow_servers()
         for backend in backends:
             c.add(backend)
     return undo
@@ -154,6 +175,8 @@ FAULTS = {
     "power off a host": (power_off, "host", 2),
     "power off two hosts": (together((power_off, 0), (power_off, 1)), "outage", 3),
     "disconnect a host": (cluster_faults.cut_host, "isolated", 2),
+    "cut a server off from all but the resolver": (cut_server, "isolated", 3),
+    "lose large packets to a server": (stall_server, "stalled", 3),
     "partition two hosts": (cluster_faults.partition_hosts, "pair", 1),
     "kill an etcd member": (cluster_faults.kill_member, "member", 1),
     "pause an etcd member": (cluster_faults.pause_member, "member", 1),
@@ -167,7 +190,8 @@ FAULTS = {
 }
 RESTARTS = ("restart a node", "crash and restart a node")
 BRIEF = (*RESTARTS, "change a node's address")
-MEANWHILE = {"cut one node off from etcd": "deploy", "kill etcd, with a second cluster": "kill a service"}
+MEANWHILE = {"cut one node off from etcd": "deploy", "cut a server off from all but the resolver": "deploy",
+             "lose large packets to a server": "deploy", "kill etcd, with a second cluster": "kill a service"}
 TWO_CLUSTERS = {"cut the WAN", "kill etcd, with a second cluster"}
 DC2 = "dc2.service.local"
 
@@ -196,7 +220,7 @@ class Run(cluster_faults.NamespaceCluster):
         rng = random.Random(args.seed)
         self.plan, self.seconds = make_plan(rng, args.seconds, args.only)
         names = {name for _, _, name, _ in self.plan}
-        options = {"etcd.node_grace": f"{GRACE_S}s"}
+        options = {"etcd.node_grace": f"{GRACE_S}s", "etcd.stale_after": f"{cluster_judge.STALE_S}s"}
         if names & TWO_CLUSTERS:
             options.update({"dns.failover": DC2, f"forward {DC2}.remote_domain": "service.local",
                             f"forward {DC2}.upstreams": f"{hosts.NETWORK}{NODES + 2}"})
@@ -205,12 +229,14 @@ class Run(cluster_faults.NamespaceCluster):
         self.backends, self.dc2 = cluster_backends.make_backends(self), None
         if names & TWO_CLUSTERS:
             self.make_dc2()
+        self.resolver_host, self.resolver = hosts.Namespace(), None
+        self.hosts.add(self.resolver_host)
         services = {backend.service for backend in self.backends}
         if "deploy" in names:
             self.backends.append(Backend("app", address_of(100), 0))
             services.update(("app", "api"))
         self.changes = cluster_backends.plan_changes(rng, self.backends, self.seconds - LEASE_BOUND_S)
-        self.observer = Observer(self.nodes, self.history, services)
+        self.observer = Observer(self.nodes, self.resolver_host, self.history, services)
         self.registrars = [Registrar(node, self.history, random.Random(rng.random())) for node in self.nodes]
         self.clients = [self.observer, *self.registrars, *self.more_clients(rng)]
 
@@ -224,6 +250,10 @@ class Run(cluster_faults.NamespaceCluster):
 
     def start(self):
         super().start()
+        self.resolver_files = tempfile.TemporaryDirectory()
+        with self.resolver_host:
+            resolver = local_resolver.LocalResolver(self.resolver_files.name, self.addresses(), "127.0.0.1")
+            self.resolver = resolver.__enter__()
         if self.dc2 is not None:
             with self.dc2_host:
                 self.dc2.start()
@@ -231,7 +261,20 @@ class Run(cluster_faults.NamespaceCluster):
                     if backend.is_remote:
                         self.dc2.call(*backend.registration())
 
+    def addresses(self):
+        return [node.address for node in self.nodes]
+
+    def follow_servers(self):
+        """Gives the resolver the servers' new addresses, as `rollcall cluster refresh` does."""
+        _, _, config = local_resolver.generate(self.addresses(), "127.0.0.1")
+        self.resolver.server.write("rollcalld.conf", config)
+        self.resolver.server.signal(signal.SIGHUP)
+
     def close(self, keep=None):
+        if self.resolver is not None:
+            self.resolver.server.kill()
+            self.resolver.server.clean()
+            self.resolver_files.cleanup()
         if self.dc2 is not None:
             if self.dc2.is_running():
                 self.dc2.kill()

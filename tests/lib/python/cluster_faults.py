@@ -227,6 +227,12 @@ def disturb_host(c, n):
     return lambda: c.hosts.calm(n)
 
 
+def lose_large_packets(c, n):
+    """Heartbeats pass, but a TCP connection to the host stalls at its first large segment."""
+    c.hosts.drop_large_packets(n)
+    return lambda: c.hosts.calm(n)
+
+
 def in_the_background(act):
     """Repeats `act` until it returns true. It runs in a thread, so that an unavailable etcd does not delay the
     schedule. See await_background()."""
@@ -276,6 +282,7 @@ FAULTS = {
     "disconnect a host": (cut_host, "host", 4, 9),
     "partition two hosts": (partition_hosts, "parted", 3, 6),
     "lose and delay packets": (disturb_host, "qdisc", 1, 5),
+    "lose large packets": (lose_large_packets, "qdisc", 2, 5),
     "compact": (in_the_background(compact), None, 2, 0),
     "move etcd's leader": (in_the_background(move_leader), None, 1, 0),
 }

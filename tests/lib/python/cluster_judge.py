@@ -1,9 +1,13 @@
-"""Compares the DNS answers of every node with the true state of the backends.
+"""Compares the DNS answers of every node, and of a host's resolver, with the true state of the backends.
 
 An answer is correct about a backend if it matches the backend's state at some moment of a window that ends with the
 response. The window is CHECK_BOUND_S or LEASE_BOUND_S long, and extends back across the periods in which a fault may
 delay a change, and across those that exemptions() lists. A fault therefore never excuses a wrong answer about a backend
 whose state has not changed. SERVFAIL is correct only during a fault, and while another node answers correctly.
+
+An answer of the resolver is correct if it would be at one of the nodes that the resolver may believe. Those are all but
+the ones that have stopped, and the ones that have been cut off for long enough to mark their answers as stale. Its
+SERVFAIL is never excused by another node's answer.
 
 The bounds follow from the settings below and the timeouts of docs/design/lease-protocol.md. None is measured.
 
@@ -16,6 +20,8 @@ These are all the exemptions:
   because no other node can run its check. A node that restarts cannot authenticate, so it counts as unreachable.
 - A node that reaches no other host may keep dead backends and omit live ones, but not all of a service. All its
   probes fail.
+- A node that receives no large packets misses all changes of the registry. Its connections to the others stall too, so
+  it counts as the unreachable owner of its host-bound instances.
 - While the WAN is cut, all nodes may return SERVFAIL for a service without a live local instance, but must not deny
   it.
 
@@ -29,6 +35,7 @@ from collections import Counter, namedtuple
 from cluster_checker import ADOPTION_S, MARGIN_S
 
 SESSION_S, FRESHNESS_S, GRACE_S, LEASE_S = 2, 1, 5, 3
+STALE_S = 4     # [etcd] stale_after
 INTERVAL_S, TIMEOUT_S, PROBES = 0.5, 0.5, 2
 CHECK_OPTIONS = f"interval={INTERVAL_S * 1000:.0f}ms timeout={TIMEOUT_S * 1000:.0f}ms rise={PROBES} fall={PROBES}"
 WRITE_S = 4     # timeout of a write, after which a node knows that etcd is unwritable
@@ -40,6 +47,7 @@ CHECK_BOUND_S = PROBES * (INTERVAL_S + TIMEOUT_S) + TIMEOUT_S + MARGIN_S  # incl
 LEASE_BOUND_S = LEASE_S + FRESHNESS_S + MARGIN_S
 FAILOVER_S = SESSION_S + ADOPTION_S
 ELECTION_S = FAILOVER_S + SESSION_S  # A new etcd leader restarts the sessions.
+RELIEF_S = STALE_S + 1 + 10 + ADOPTION_S  # A stale node that keeps its session says so, and loses its instances.
 
 # The delay that each kind of fault may cause when it begins and when it ends.
 DELAYS_S = {
@@ -50,6 +58,7 @@ DELAYS_S = {
     "node": (FAILOVER_S, RETRY_S),        # A node does not run.
     "host": (ELECTION_S, ELECTION_S),     # A node and its etcd member do not run.
     "isolated": (ELECTION_S, ELECTION_S),  # They run, but reach no other host.
+    "stalled": (RELIEF_S, ELECTION_S + RETRY_S),  # They receive no large packets.
     "pair": (ELECTION_S, ELECTION_S),     # A host cannot reach the next one.
     "member": (ELECTION_S, ELECTION_S),   # One etcd member fails.
     "outage": (WRITE_S, ELECTION_S + RETRY_S),  # etcd is unwritable.
@@ -57,6 +66,7 @@ DELAYS_S = {
 }
 STOPPED = ("node", "host")
 AWAY = (*STOPPED, "isolated")
+CUT_OFF = ("isolated", "stalled")
 HARMLESS = ("backends", "peers", "wan")  # Every node still runs and uses etcd.
 
 # What an answer may rely on, from the strictest to the most lenient.
@@ -68,9 +78,13 @@ LEASES = "exempt: no lease expires without etcd"
 LAST = "exempt: the last instance stays without etcd, if no other cluster has one"
 OWNER = "exempt: no network check, and the owner is unreachable"
 ISOLATED = "exempt: the node reaches no other host"
+STALLED = "exempt: the node receives no large packets"
 WAN = "exempt: SERVFAIL for a service without local instances while the WAN is cut"
 WRONG = "wrong"
-GRADES = (EXACT, CHANGE, FAILOVER, REFERRED, LEASES, LAST, OWNER, ISOLATED, WAN, WRONG)
+GRADES = (EXACT, CHANGE, FAILOVER, REFERRED, LEASES, LAST, OWNER, ISOLATED, STALLED, WAN, WRONG)
+
+NODES = range(3)
+RESOLVER = "resolver"  # in place of a node's number
 
 Sample = namedtuple("Sample", "sent received node service addresses is_servfail", defaults=(False,))
 # `unwritable` has the nodes at which a write failed during the fault.
@@ -100,8 +114,12 @@ def exemptions(backend, node, faults, is_last):
             yield LAST, f.begin, settled(f)
         if f.kind == "isolated" and f.node == node:  # All its probes fail, whatever the state of the backends.
             yield ISOLATED, f.begin, settled(f)
+        if f.kind == "stalled" and f.node == node:
+            yield STALLED, f.begin, settled(f)
         if backend.has_network_check:
             continue
+        if f.kind == "stalled" and backend.is_bound and f.node == backend.node:
+            yield OWNER, f.begin, settled(f)
         if f.kind == "pair" and node in f.unwritable:
             yield OWNER, f.begin, settled(f)
         # Without etcd, a new process cannot authenticate, so it and its peers are unreachable.
@@ -216,6 +234,25 @@ def most_lenient(verdicts):
                    max((v.needed for v in verdicts), key=GRADES.index, default=EXACT))
 
 
+def sources(sample, faults):
+    """Returns the nodes from which the answer may have come."""
+    if sample.node != RESOLVER:
+        return [sample.node]
+    excluded = set()
+    for f in faults:
+        if f.kind in STOPPED and f.begin + MARGIN_S < sample.sent and sample.received < f.end:
+            excluded.add(f.node)
+        if f.kind in CUT_OFF and f.begin + STALE_S + MARGIN_S < sample.sent and sample.received < f.end:
+            excluded.add(f.node)
+    return [node for node in NODES if node not in excluded] or list(NODES)
+
+
+def verdicts_at_best_source(sample, cases, faults):
+    """Returns {case: verdict} for the source at which the answer needs the least excuse."""
+    candidates = [{case: case.verdict(sample) for case in cases[node]} for node in sources(sample, faults)]
+    return min(candidates, key=lambda seen: GRADES.index(most_lenient(seen.values()).needed))
+
+
 def grade_servfail(sample, cases, correct, faults):
     """`correct` has the correct answers of the other nodes to the same query."""
     kinds = {f.kind for f in faults if f.begin <= sample.received and sample.sent <= settled(f) + WRITE_S}
@@ -229,18 +266,19 @@ def grade_servfail(sample, cases, correct, faults):
 
 
 def describe(what, samples, zero):
-    return f"{what} at node{samples[0].node}, {len(samples)} answers from {samples[0].sent - zero:.1f} to " \
+    place = "the resolver" if samples[0].node == RESOLVER else f"node{samples[0].node}"
+    return f"{what} at {place}, {len(samples)} answers from {samples[0].sent - zero:.1f} to " \
            f"{samples[-1].sent - zero:.1f} s"
 
 
 def verify_service(samples, members, faults, zero):
     """Returns ([(time, violation)], [verdict of each answer]) for the samples of one service."""
-    cases = {node: [Case(backend, members, node, faults) for backend in members] for node in {s.node for s in samples}}
+    cases = {node: [Case(backend, members, node, faults) for backend in members] for node in NODES}
     verdicts, correct, wrong = [], {}, {}
     for sample in (s for s in samples if not s.is_servfail):
-        seen = {case: case.verdict(sample) for case in cases[sample.node]}
+        seen = verdicts_at_best_source(sample, cases, faults)
         verdicts.append(most_lenient(seen.values()))
-        if verdicts[-1].needed != WRONG:
+        if verdicts[-1].needed != WRONG and sample.node != RESOLVER:
             correct.setdefault(sample.sent, []).append(sample)
         for case in (case for case, verdict in seen.items() if verdict.needed == WRONG):
             kind = "dead backend served" if case.backend.address in sample.addresses else "live backend omitted"
@@ -248,7 +286,8 @@ def verify_service(samples, members, faults, zero):
             what = f"{kind}: {sample.service} {case.backend.address} (dead {dead})"
             wrong.setdefault((what, sample.node), []).append(sample)
     for sample in (s for s in samples if s.is_servfail):
-        grade = grade_servfail(sample, cases[sample.node], correct.get(sample.sent, ()), faults)
+        others = () if sample.node == RESOLVER else correct.get(sample.sent, ())
+        grade = grade_servfail(sample, cases[sources(sample, faults)[0]], others, faults)
         verdicts.append(Verdict(grade, grade))
         if grade == WRONG:
             wrong.setdefault((f"unjustified SERVFAIL: {sample.service}", sample.node), []).append(sample)

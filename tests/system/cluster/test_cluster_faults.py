@@ -23,7 +23,7 @@ FAULTS_S = 10
 CONCURRENCY = 2
 TIMEOUT_S = 150  # per schedule
 LOG_CHARACTERS = 50000  # per log in a report
-FAILURE_KINDS = (("backends", "peers", "wan"), ("outage", "no etcd"),
+FAILURE_KINDS = (("backends", "peers", "wan"), ("outage", "no etcd", "stalled"),
                  ("node", "host", "isolated", "pair", "member", "restore"))
 
 

@@ -98,6 +98,19 @@ def test_deployment_while_one_node_has_no_etcd(cut_off, other, expected):
     assert kinds(answers(0, *cut_off) + answers(1, *other), backends, [NO_ETCD]) == expected
 
 
+@pytest.mark.parametrize("kind", cluster_judge.CUT_OFF)
+@pytest.mark.parametrize("changes, expected", [
+    (((0, "a"), (18, "b")), []),
+    (((0, "a"), (42, "b")), [LATE, EARLY]),
+    (((0, "a"), (18, "b"), (35, "a"), (36, "b")), [LATE, EARLY]),
+    (((0, "a"), (18, None), (42, "b")), [SERVFAIL]),
+])
+def test_resolver_must_not_believe_a_node_that_is_cut_off(kind, changes, expected):
+    backends = [backend("a", "plain", dies=15), backend("b", "plain", appears=15)]
+    nodes = answers(0, (0, "a"), (42, "b")) + answers(1, *CURRENT)
+    assert kinds(nodes + answers(cluster_judge.RESOLVER, *changes), backends, [Fault(kind, 0, 10, 40)]) == expected
+
+
 @pytest.mark.parametrize("changes, expected", [
     (((0, "a"), (22, "r")), []),
     (((0, "a"), (45, "r")), [LATE, EARLY]),
