@@ -407,11 +407,14 @@ static void cache_response(struct forward *f, const struct forward_inflight *inf
 /* Marks the attempts whose retransmission timeout has passed, and charges each to its upstream once. */
 static void mark_timed_out(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
 {
+    /* A distant server's timeout may exceed the deadline. It must still come to count as down, or every query would
+     * wait for it instead of using a stale server. */
+    bool has_waited_in_vain = now_ms >= inflight->deadline_ms && forward_stale_is_among(f, inflight->servers);
     for (size_t i = 0; i < FORWARD_OPEN_MAX; i++) {
         struct forward_attempt *attempt = &inflight->attempts[i];
         if (!attempt->is_open || attempt->is_timed_out)
             continue;
-        if (now_ms - attempt->sent_ms < forward_server_rto_ms(f, attempt->server))
+        if (now_ms - attempt->sent_ms < forward_server_rto_ms(f, attempt->server) && !has_waited_in_vain)
             continue;
         attempt->is_timed_out = true;
         if (f->sockets[attempt->sock].is_tcp)

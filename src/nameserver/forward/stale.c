@@ -28,6 +28,11 @@ static uint32_t stale_servers(const struct forward *f)
     return atomic_load_explicit(&f->stale_servers, memory_order_relaxed);
 }
 
+bool forward_stale_is_among(const struct forward *f, uint32_t servers)
+{
+    return (servers & stale_servers(f)) != 0;
+}
+
 static void record(struct forward *f, uint8_t server, enum forward_freshness freshness, uint64_t now_ms)
 {
     uint32_t stale = stale_servers(f);
@@ -73,7 +78,7 @@ void forward_stale_note_late(struct forward *f, uint8_t server, const uint8_t *p
  * a stale response, it asks them all at once. */
 uint32_t forward_stale_preferred(const struct forward *f, uint32_t servers, bool is_tcp)
 {
-    if ((servers & stale_servers(f)) == 0)
+    if (!forward_stale_is_among(f, servers))
         return servers;
     uint32_t preferred = 0;
     for (uint32_t rest = servers & ~stale_servers(f); rest != 0; rest &= rest - 1) {
@@ -91,7 +96,7 @@ static uint32_t alternatives_among(const struct forward *f, uint32_t servers, bo
     for (; servers != 0; servers &= servers - 1) {
         uint8_t server = (uint8_t)__builtin_ctz(servers);
         uint32_t bit = forward_server_bit(server);
-        bool was_stale = (stale_servers(f) & bit) != 0;
+        bool was_stale = forward_stale_is_among(f, bit);
         bool is_known_stale = was_stale && now_ms - f->upstreams[server].stale_seen_ms < KNOWN_STALE_MS;
         if (!is_known_stale && !forward_servers_are_down(f, bit, is_tcp))
             alternatives |= bit;

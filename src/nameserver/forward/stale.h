@@ -17,6 +17,7 @@ bool forward_stale_note(struct forward *f, struct forward_inflight *inflight, ui
                         size_t len, uint64_t now_ms);
 /* Does the same for a response whose query has ended. */
 void forward_stale_note_late(struct forward *f, uint8_t server, const uint8_t *packet, size_t len, uint64_t now_ms);
+bool forward_stale_is_among(const struct forward *f, uint32_t servers); /* True if any was stale when last heard. */
 /* Returns those of `servers` among which the next attempt chooses. That is never the empty set, unless `servers` is. */
 uint32_t forward_stale_preferred(const struct forward *f, uint32_t servers, bool is_tcp);
 

@@ -205,6 +205,39 @@ static void only_reachable_server_is_used_although_stale(void **state)
     assert_int_equal(count_other_responses(WEB, 10, GETS_NEW), 0);
 }
 
+/* The retransmission timeouts of b and c are longer than a query may take. */
+static void set_up_with_distant_servers(void)
+{
+    upstreams_init(&u, 3, 64);
+    upstreams_route(&u, "s", "abc")->is_live = 1;
+    set_up_servers();
+    u.servers[B].delay_ms = u.servers[C].delay_ms = 350;
+    upstreams_resolve(&u, WEB, 700);
+    upstreams_resolve(&u, WEB, 700);
+    respond("a", STALE);
+}
+
+static void distant_dead_servers_are_not_awaited_for_ever(void **state)
+{
+    set_up_with_distant_servers();
+    u.servers[B].is_unresponsive = u.servers[C].is_unresponsive = true;
+    for (int i = 0; i < 2; i++) {
+        upstreams_resolve(&u, WEB, 700);
+        upstreams_expect_response(&u, GETS_OLD);
+    }
+    assert_int_equal(count_other_responses(WEB, 10, GETS_OLD), 0);
+}
+
+static void stale_server_takes_over_when_the_distant_ones_die(void **state)
+{
+    set_up_with_distant_servers();
+    upstreams_resolve(&u, WEB, 700);
+    upstreams_expect_response(&u, GETS_NEW);
+    u.servers[B].is_unresponsive = u.servers[C].is_unresponsive = true;
+    count_other_responses(WEB, 10, GETS_OLD);
+    assert_int_equal(count_other_responses(WEB, 10, GETS_OLD), 0);
+}
+
 static void closed_ports_cause_no_wait(void **state)
 {
     set_up_resolver();
@@ -375,6 +408,8 @@ int main(void)
         cmocka_unit_test(distant_server_that_recovers_first_is_found),
         cmocka_unit_test_teardown(rare_lookup_does_not_rely_on_an_old_outage, teardown),
         cmocka_unit_test_teardown(only_reachable_server_is_used_although_stale, teardown),
+        cmocka_unit_test_teardown(distant_dead_servers_are_not_awaited_for_ever, teardown),
+        cmocka_unit_test_teardown(stale_server_takes_over_when_the_distant_ones_die, teardown),
         cmocka_unit_test_teardown(closed_ports_cause_no_wait, teardown),
         cmocka_unit_test_teardown(lost_packet_does_not_write_a_current_server_off, teardown),
         cmocka_unit_test_teardown(current_server_on_another_continent_is_awaited, teardown),
