@@ -17,10 +17,21 @@ static size_t find_mark(const uint8_t *packet, size_t len, size_t options_at)
     return 0;
 }
 
+/* Recognises the usual response, whose OPT record has no options, without parsing it. */
+static bool ends_with_empty_opt(const uint8_t *packet, size_t len)
+{
+    if (len < DNS_HEADER_LEN + DNS_OPT_LEN)
+        return false;
+    const uint8_t *fixed = packet + len - DNS_RR_FIXED;
+    return fixed[-1] == 0 && wire_get16(fixed) == DNS_OPT && wire_get16(fixed + DNS_RR_RDLENGTH_AT) == 0;
+}
+
 enum forward_freshness forward_freshness_of(const uint8_t *packet, size_t len)
 {
     if (len < DNS_HEADER_LEN || !dns_has_flag(packet, DNS_AA) || dns_additional_count(packet) == 0)
         return FRESHNESS_UNKNOWN;
+    if (ends_with_empty_opt(packet, len))
+        return FRESHNESS_CURRENT;
     size_t opt_len = forward_opt_len(packet, len);
     if (opt_len == 0)
         return FRESHNESS_UNKNOWN;
