@@ -330,7 +330,8 @@ static bool has_resolver_without_servers(const struct doctor *d)
     struct dns_response r;
     if (!doctor_can_access(d, RESOLVER_CONFIG, F_OK) || doctor_query(d, q, &r, NULL) != 0)
         return false;
-    bool is_unanswered = r.ede == EDE_STALE || ldns_pkt_get_rcode(r.packet) == LDNS_RCODE_SERVFAIL;
+    bool is_from_cache = r.ede == EDE_STALE && !ldns_pkt_aa(r.packet); /* A stale server's own is authoritative. */
+    bool is_unanswered = is_from_cache || ldns_pkt_get_rcode(r.packet) == LDNS_RCODE_SERVFAIL;
     dns_response_fini(&r);
     return is_unanswered;
 }
