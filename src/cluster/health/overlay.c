@@ -175,6 +175,15 @@ static bool has_expired(const struct overlay *o, const struct report *r)
     return o->ctx->now_ms >= MAX(o->settled_ms, r->received_ms + settling_ms(o));
 }
 
+/* Returns true if a newer write of the instance has superseded the report. A stale owner misses even its own last
+ * write, and nobody else can check what is bound to its host. */
+static bool is_void(const struct overlay *o, const struct instance *i, const struct report *r)
+{
+    if (!cluster_revision_is_newer(i->revision, r->revision))
+        return false;
+    return !owner_of(o, i)->info.is_behind || !cluster_store_is_bound(o->deps.store, i->service->name, i->spec->id);
+}
+
 /* Returns the instance's report, or NULL if there is none, it has expired, or a newer write has made it void. */
 static const struct report *find_report(const struct overlay *o, const struct instance *i)
 {
@@ -183,7 +192,7 @@ static const struct report *find_report(const struct overlay *o, const struct in
         return NULL;
     record_path(i->service->name, i->spec->id, path);
     const struct report *r = find_by_path(o, path);
-    if (r == NULL || has_expired(o, r) || cluster_revision_is_newer(i->revision, r->revision))
+    if (r == NULL || has_expired(o, r) || is_void(o, i, r))
         return NULL;
     return r;
 }
@@ -302,7 +311,7 @@ static void announce(struct overlay *o, struct instance *i)
     if (!has_changed && !o->is_refresh)
         return;
     LIST_FOR_EACH (const struct node, n, membership_nodes(o->deps.membership), link)
-        if (node_has_session(n))
+        if (node_may_be_running(n))
             message_send(o->deps.membership, n, q);
 }
 

@@ -191,6 +191,14 @@ static bool hears_peer(const struct membership *m)
     return false;
 }
 
+bool node_may_be_running(const struct node *n)
+{
+    uint64_t now_ms = n->membership->ctx->now_ms;
+    bool has_replied = now_ms < n->heartbeat.heard_until_ms;
+    bool has_pinged = n->heartbeat.stated_ms != 0 && now_ms < n->heartbeat.stated_ms + REPORT_MS;
+    return node_has_session(n) || has_replied || has_pinged;
+}
+
 bool node_is_unreachable(const struct node *n)
 {
     /* A single ping may have met a pause, or a process that is being replaced. */

@@ -20,8 +20,7 @@ These are all the exemptions:
   because no other node can run its check. A node that restarts cannot authenticate, so it counts as unreachable.
 - A node that reaches no other host may keep dead backends and omit live ones, but not all of a service. All its
   probes fail.
-- A node that receives no large packets misses all changes of the registry. Its connections to the others stall too, so
-  it counts as the unreachable owner of its host-bound instances.
+- A node that receives no large packets misses all changes of the registry.
 - While the WAN is cut, all nodes may return SERVFAIL for a service without a live local instance, but must not deny
   it.
 
@@ -118,8 +117,6 @@ def exemptions(backend, node, faults, is_last):
             yield STALLED, f.begin, settled(f)
         if backend.has_network_check:
             continue
-        if f.kind == "stalled" and backend.is_bound and f.node == backend.node:
-            yield OWNER, f.begin, settled(f)
         if f.kind == "pair" and node in f.unwritable:
             yield OWNER, f.begin, settled(f)
         # Without etcd, a new process cannot authenticate, so it and its peers are unreachable.
