@@ -49,9 +49,13 @@ def start_nodes(c, order):
     return nodes
 
 
+def status_of_member(c, n):
+    return json.loads(c.etcd.ctl_at(n, "endpoint", "status", "-w", "json"))[0]["Status"]
+
+
 def follower_of_etcd(c):
     """If etcd's leader lost the large packets, its followers would lose nothing."""
-    statuses = [json.loads(c.etcd.ctl_at(n, "endpoint", "status", "-w", "json"))[0]["Status"] for n in range(3)]
+    statuses = [status_of_member(c, n) for n in range(3)]
     return next(n for n, status in enumerate(statuses) if status["leader"] != status["header"]["member_id"])
 
 
@@ -136,3 +140,17 @@ def test_outage_of_etcd_blames_no_node_and_dead_nodes_are_unreachable(site):
         site.etcd.members[n].kill()
         nodes[n].kill()
     wait_until(lambda: states(nodes[0]) == ["stale", "unreachable", "unreachable"], 30)
+
+
+def test_node_leaves_an_etcd_member_that_passes_on_keepalives_but_lags(site):
+    node = site.add_leader("a")
+    address = re.search(r"endpoint=([\d.]+)", node.wait_log("event=etcd_endpoint_selected")[-1])[1]
+    number = [host.address for host in site.network.hosts].index(address)
+    other = (number + 1) % 3
+    site.etcd.ctl("move-leader", f"{status_of_member(site, other)['header']['member_id']:x}")
+
+    site.network.drop_large_packets(number)
+    site.etcd.ctl_at(other, "put", "/ballast", "x" * 4000)
+    node.wait_log("event=etcd_endpoint_failed")
+    wait_until(lambda: node.cli("register", "web", "192.0.2.1", "0", check=False).returncode == 0)
+    assert "event=stale" not in node.log()

@@ -133,6 +133,7 @@ static void call_keepalive(struct etcd *e, int64_t lease, uint32_t timeout_ms, e
     static const struct etcd_method method = {.path = "/etcdserverpb.Lease/LeaseKeepAlive",
                                               .is_idempotent = true,
                                               .needs_leader = true,
+                                              .is_passed_on = true,
                                               .finish = finish_lease};
     struct etcd_caller k = {
         .client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg, .lease = lease};

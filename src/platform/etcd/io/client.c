@@ -5,8 +5,8 @@
  *
  * - If the connection closes or times out (see platform/net/grpc.h), the client tries the next member. After STAGGER_MS
  *   without a response, it tries another one in parallel.
- * - If a member responds but has no working leader, the client fails over after NO_LEADER_MS without a successful
- *   request that needs the leader. An election takes less time than that.
+ * - If a member responds but lags or has no working leader, the client fails over after NO_LEADER_MS without a
+ *   successful request that needs both. An election takes less time than that.
  * - If all members are down, each is retried with its own backoff.
  * - After a GOAWAY, in-flight calls may still complete, and new calls go to another member. */
 #include "platform/etcd/io/client_private.h"

@@ -40,6 +40,7 @@ struct etcd_method {
     bool is_idempotent; /* The call is safe to repeat if its outcome is unknown. */
     bool is_bulk_read;  /* An oversized response is not retried, because the caller must request less. */
     bool needs_leader;  /* A successful response proves that the member has a leader. */
+    bool is_passed_on;  /* The leader serves it, so it succeeds even at a member that lags. */
     bool needs_no_token;
     /* Called when the call completes. `response` is empty unless `code` is 0. */
     void (*finish)(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response);

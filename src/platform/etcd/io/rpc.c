@@ -145,7 +145,7 @@ static void on_ended(void *arg, const struct grpc_end *end)
         on_failure(r, end);
         return;
     }
-    if (r->needs_leader)
+    if (r->needs_leader && !r->caller.method->is_passed_on)
         etcd_endpoint_succeeded(r->endpoint);
     finish(r, 0, "", (struct etcd_bytes){end->response, end->len});
 }
