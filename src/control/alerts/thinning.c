@@ -20,7 +20,7 @@
 #define FREED_PART     5 /* A fifth of the slots is freed at once, which spreads the cost of ranking. */
 #define NEWEST_PARTS   2 /* The newest two fifths always stay. */
 #define CROWD_WEIGHT   10
-#define BURST_US       (10 * 60 * UINT64_C(1000000))
+#define BURST_US       (UINT64_C(1000000) * 60 * 10)
 #define KEYS_PER_EVENT 4 /* its sort, its service, its burst and its subject */
 
 /* ── numbers by key ── */

@@ -19,7 +19,7 @@
 #define CALLERS_UNKNOWN_MAX  1000 /* names that were no service */
 #define CALLERS_RESERVED     16
 #define CALLERS_PER_SERVICE  1024
-#define CALLERS_POOL         (256 * 1024)
+#define CALLERS_POOL         ((size_t)256 * 1024)
 
 struct caller {
     uint64_t wall_us;        /* Unix time of its latest query */
