@@ -53,7 +53,7 @@ class Site:
     def cut_off_and_deploy(self):
         for link in self.links:
             link.block()
-        self.good.call("REGISTER", "web", NEW, 80, "ID", "new", "TTL", 0)
+        self.good.call("REGISTER", "web", NEW, 0, "ID", "new", "TTL", 0)  # `drain --wait` would try a port.
         self.good.call("DEREGISTER", "web", "old")
         wait_until(lambda: not is_fresh(self.lone))
 
