@@ -100,6 +100,8 @@ static int call_with_failover(struct request *r, struct pager *p)
             set_aside(r, p);
         else if (rc != ERR_IO) /* After that error, the client has moved to the next server. */
             return rc;
+        if (rc == ERR_IO && servers_left == 1) /* A stale server is better than a fresh one that has just failed. */
+            client_freshness_suspend_search();
     }
 }
 

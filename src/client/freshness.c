@@ -117,6 +117,11 @@ static bool search(const struct client *c, size_t *candidates, size_t n, size_t 
     return is_found;
 }
 
+void client_freshness_suspend_search(void)
+{
+    next_search_ms = clock_mono_ms() + SEARCH_INTERVAL_MS;
+}
+
 bool client_freshness_find_server(const struct client *c, size_t known, size_t *found)
 {
     if (!has_choice(c) || clock_mono_ms() < next_search_ms)
@@ -130,7 +135,7 @@ bool client_freshness_find_server(const struct client *c, size_t known, size_t *
     free(others);
 
     if (!is_found)
-        next_search_ms = clock_mono_ms() + SEARCH_INTERVAL_MS;
+        client_freshness_suspend_search();
     return is_found;
 }
 

@@ -20,6 +20,8 @@ int client_freshness_receive_frame(struct client *c, struct reply *out, struct e
  * is stale and has not reached that, because its data would undo changes. Otherwise returns 0 or an error of
  * client_call. */
 int client_freshness_require_revision(struct client *c, uint64_t revision, struct err *e) MUST_CHECK;
+/* Makes this thread's clients accept a stale server for some seconds. */
+void client_freshness_suspend_search(void);
 
 /* ── for client.c ── */
 

@@ -30,29 +30,33 @@ static bool read_revision(struct client *c, uint64_t *revision)
     return has_registry;
 }
 
-int backup_source_open(struct server_tour *tour, bool *is_stale, struct err *e)
+void backup_source_init(struct backup_source *s, const struct client_options *options)
 {
-    struct client *c = &tour->client;
-    size_t latest_index = SIZE_MAX;
-    uint64_t latest_revision = 0;
+    server_tour_init(&s->tour, options);
+    s->stale_index = SIZE_MAX;
+    s->stale_revision = 0;
+    s->is_stale = false;
+}
 
-    *is_stale = false;
-    while (server_tour_next(tour, e)) {
+int backup_source_next(struct backup_source *s, struct err *e)
+{
+    struct client *c = &s->tour.client;
+    while (server_tour_next(&s->tour, e)) {
         int rc = catch_up(c, e);
         if (rc == 0)
             return 0;
         uint64_t revision;
         if (rc != ERR_UNAVAILABLE || !read_revision(c, &revision))
             continue;
-        if (latest_index == SIZE_MAX || revision > latest_revision) {
-            latest_index = c->server_index;
-            latest_revision = revision;
+        if (s->stale_index == SIZE_MAX || revision > s->stale_revision) {
+            s->stale_index = c->server_index;
+            s->stale_revision = revision;
         }
     }
-    if (latest_index == SIZE_MAX)
+    if (s->stale_index == SIZE_MAX)
         return e->code;
 
-    *is_stale = true;
-    c->server_index = latest_index;
+    s->is_stale = true;
+    c->server_index = s->stale_index;
     return client_open(c, e);
 }

@@ -211,6 +211,24 @@ static int write_backup(struct backup *b, struct client *c, enum export_outcome 
     return rc;
 }
 
+/* A server that greets the client may still fail to send it the registry, as over a path that loses large packets. */
+static int write_from_best_server(struct backup *b, enum export_outcome *outcome, struct err *e)
+{
+    struct backup_source source;
+    struct client *c = &source.tour.client;
+    int rc;
+    backup_source_init(&source, &b->export.cli->client);
+    while ((rc = backup_source_next(&source, e)) == 0) {
+        b->is_stale = source.is_stale;
+        rc = write_backup(b, c, outcome, e);
+        bool has_lost_server = rc == ERR_IO && c->fd < 0;
+        if (!has_lost_server || source.is_stale)
+            break;
+    }
+    client_close(c);
+    return rc;
+}
+
 /* Checks the new backup, and deletes the old ones that it supersedes. Returns an exit status. */
 static int finish(const struct backup *b, enum export_outcome outcome, int fd)
 {
@@ -265,14 +283,9 @@ int cli_cmd_backup(struct cli *cli, struct args *a)
         cli->client.interrupt_fd = signals_block(); /* A signal would leave a partial temporary file behind. */
     }
 
-    struct server_tour servers;
     enum export_outcome outcome = EXPORT_WRITTEN;
     cli_connect_as_operator(cli);
-    server_tour_init(&servers, &cli->client);
-    int rc = backup_source_open(&servers, &b.is_stale, &e);
-    if (rc == 0)
-        rc = write_backup(&b, &servers.client, &outcome, &e);
-    client_close(&servers.client);
+    int rc = write_from_best_server(&b, &outcome, &e);
 
     if (rc != 0 && rotates && lacks_admin_token(&e))
         status = cli_fail(CLI_TOO_FEW, "no backup written, because that needs an admin token: %s", e.text);
