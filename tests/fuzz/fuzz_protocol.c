@@ -37,7 +37,13 @@ static bool receive(void *arg, const struct proxy_request *q)
     return true;
 }
 
-static const struct command_cluster cluster = {.receive = receive, .knows_token = is_valid_token, .token_of = token_of};
+static bool has_relieved(void *arg, const char *node)
+{
+    return true;
+}
+
+static const struct command_cluster cluster = {
+    .receive = receive, .has_relieved = has_relieved, .knows_token = is_valid_token, .token_of = token_of};
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {

@@ -219,8 +219,9 @@ FAKE(void, registry_set_host, struct registry *r, const char *name, const struct
 
 FAKE(void, alerting_report, struct alerting *a, const struct condition *c)
 {
+    const char *text = c->reason != NULL ? c->reason : "ok";
     TRACE(TOPIC_ALERT, "%s%s: %s", c->subject, c->is_cluster_wide ? " (cluster-wide)" : "",
-          c->reason != NULL ? c->reason : "ok");
+          c->is_tentative ? "as before" : text);
 }
 
 FAKE(void, alerting_check_certificate, void *arg, const char *subject, const char *file, uint64_t expiry_us)

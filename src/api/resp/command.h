@@ -40,6 +40,7 @@ struct command_cluster {
     bool (*knows_token)(void *arg, const char *token);
     const char *(*token_of)(void *arg, const char *node);
     bool (*receive)(void *arg, const struct proxy_request *health_message); /* false refuses the message */
+    bool (*has_relieved)(void *arg, const char *node);                      /* see cluster_has_relieved */
     int (*forget)(void *arg, const char *node, struct err *e);              /* see cluster_forget */
 };
 

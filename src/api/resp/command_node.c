@@ -85,8 +85,8 @@ static enum peer_kind kind_of(const struct command_call *call)
     return PEER_LEASE;
 }
 
-/* Passes another node's health message to the cluster, and acknowledges it with 0. The arguments are: PEER <number>
- * <kind> <service> <id> <node> <serial> <value> <status> <evidence> */
+/* Passes another node's health message to the cluster, and acknowledges it with 0 or PEER_RELIEVED. The arguments
+ * are: PEER <number> <kind> <service> <id> <node> <serial> <value> <status> <evidence> */
 static enum command_outcome receive_health(struct command_call *call, enum peer_kind kind)
 {
     const struct resp_arg *argv = call->argv;
@@ -100,7 +100,9 @@ static enum command_outcome receive_health(struct command_call *call, enum peer_
     message.evidence = stored_evidence_parse(ascii_after_prefix(argv[9].text, PEER_EVIDENCE_PREFIX));
     if (!call->server->cluster->receive(call->server->cluster->arg, &message))
         return command_fail(call, ERR_UNAVAILABLE, "this node has restarted and has not joined the cluster yet");
-    resp_int(&call->reply, 0);
+    bool is_stale_ping = kind == PEER_PING && message.id[0] != '\0';
+    bool is_relieved = is_stale_ping && call->server->cluster->has_relieved(call->server->cluster->arg, message.from);
+    resp_int(&call->reply, is_relieved ? PEER_RELIEVED : 0);
     return COMMAND_REPLIED;
 }
 

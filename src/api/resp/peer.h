@@ -13,6 +13,8 @@
 
 #define PEER_TOKEN_MAX 33 /* 32 hexadecimal digits and a NUL */
 
+#define PEER_RELIEVED 1 /* The reply to a PEER_PING from a stale node whose duties have been taken over. */
+
 /* The last argument of a health message is the evidence after this prefix, or else "error". */
 #define PEER_EVIDENCE_PREFIX "evidence="
 

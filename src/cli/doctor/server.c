@@ -19,8 +19,9 @@
     "This host has no systemd unit for rollcalld. If you start that by hand, check that it runs.\n"                    \
     "If this host should join a cluster, run on a server:\n"                                                           \
     "sudo rollcall cluster invite --host NAME --write SERVICES | ssh NAME sudo rollcall cluster join\n"
-#define ETCD_ADVICE "On each etcd host, run: sudo systemctl start etcd; sudo journalctl -u etcd -n 20\n"
-#define LOSS_ADVICE "If etcd has lost its data, see `init --restore` in rollcall-cluster(8).\n"
+#define ETCD_ADVICE  "On each etcd host, run: sudo systemctl start etcd; sudo journalctl -u etcd -n 20\n"
+#define STALE_ADVICE "Check etcd on its host, and whether large packets reach that: ping -M do -s 1472 HOST\n"
+#define LOSS_ADVICE  "If etcd has lost its data, see `init --restore` in rollcall-cluster(8).\n"
 
 /* ── server discovery through INFO ── */
 
@@ -641,7 +642,11 @@ void doctor_etcd(struct doctor *d)
         return;
     server_info_field(cluster, "fresh", fresh, sizeof(fresh));
     server_info_field(cluster, "etcd_failing", failing, sizeof(failing));
-    if (strcmp(fresh, "0") == 0) {
+    if (server_info_number(cluster, "relieved") == 1) {
+        buf_puts(&d->advice, STALE_ADVICE);
+        doctor_report(d, DOCTOR_ERROR, "the server is stale and rejects changes, although other nodes are current: %s",
+                      failing);
+    } else if (strcmp(fresh, "0") == 0) {
         if (!advise_renewal(d, failing))
             buf_puts(&d->advice, ETCD_ADVICE LOSS_ADVICE);
         doctor_report(d, DOCTOR_ERROR,

@@ -492,10 +492,10 @@ void confirm_suspicion(struct confirmer *c, const struct proxy_request *q)
 }
 
 /* Returns true if the node has kept its etcd session although it has not replied to this node for longer than a session
- * lasts. Only a partition explains that. */
+ * lasts. Only a partition explains that. A stale node has an alert of its own. */
 static bool is_partitioned(const struct confirmer *c, const struct node *n)
 {
-    if (!node_has_session(n) || !n->heartbeat.has_failed)
+    if (!node_has_session(n) || !n->heartbeat.has_failed || n->info.is_behind)
         return false;
     uint64_t since_ms = MAX(n->heartbeat.failing_since_ms, n->joined_ms);
     since_ms = MAX(since_ms, c->lacked_etcd_ms); /* Sessions start over after an etcd outage. */

@@ -45,6 +45,8 @@ static const struct metric rows[] = {
     {"ready", NULL, "1 once this node has loaded the registry, otherwise 0.", AT(is_ready)},
     {"fresh", NULL, "1 if the view of etcd is recent enough to accept writes, otherwise 0.", AT(status.is_fresh)},
     {"stale", NULL, "1 if DNS is served from a stale view of etcd, otherwise 0.", AT(status.is_stale)},
+    {"relieved", NULL, "1 while it is stale, and current nodes have taken over its duties, otherwise 0.",
+     AT(status.is_relieved)},
     {"recovering", NULL, "1 while etcd is not watched, or lacks what a restore has lost, otherwise 0.",
      AT(status.is_recovering)},
     {"age_ms", "rollcall_cluster_staleness_seconds", "Age of this node's view of etcd, once it has one.",

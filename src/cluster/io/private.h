@@ -68,7 +68,7 @@ struct local_node {
     uint64_t loaded_ms;  /* When the initial load from etcd completed, or 0 before that. */
     uint64_t stale_since_ms;
     enum answer_db_view view;
-    bool is_stale, is_leaving;
+    bool is_stale, is_relieved, is_leaving;
     struct outage_reporter reporter;
     uint64_t members_ms;  /* Until then, the errors of etcd members may date from an outage or a removal. */
     unsigned n_forgotten; /* The number of forgotten nodes at the last self-check. */

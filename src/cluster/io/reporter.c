@@ -23,10 +23,14 @@
 /* Within this time, the status of every etcd member has been polled again. */
 #define MEMBER_POLL_MS (ETCD_MEMBERS_POLL_MS + 5000)
 
-/* Writes a key that sorts nodes in election order: the leader first, then by name. */
-static void sort_key(const struct cluster_node *node, char out[HOST_NAME_SIZE + 1])
+/* Writes a key that sorts nodes in election order: the leader first, then by name, and this one last if it has been
+ * relieved. */
+static void sort_key(const struct local_node *n, const struct cluster_node *node, char out[HOST_NAME_SIZE + 1])
 {
-    snprintf(out, HOST_NAME_SIZE + 1, "%c%s", node->is_leader ? '0' : '1', node->name);
+    char rank = node->is_leader ? '0' : '1';
+    if (node->is_self && cluster_nodes(n->cluster)->is_relieved)
+        rank = '2';
+    snprintf(out, HOST_NAME_SIZE + 1, "%c%s", rank, node->name);
 }
 
 /* Finds the live node that follows reporter.after in election order, and advances that cursor. If there is none, resets
@@ -39,7 +43,7 @@ static bool next_candidate(struct local_node *n, struct cluster_node *out)
     struct cluster_node node;
     const void *cursor = NULL;
     while (cluster_node_next(n->cluster, &cursor, &node)) {
-        sort_key(&node, key);
+        sort_key(n, &node, key);
         if (!node.is_live || strcmp(key, n->reporter.after) <= 0)
             continue;
         if (!is_found || strcmp(key, lowest_key) < 0) {
@@ -210,10 +214,10 @@ static void check_node(struct local_node *n, const struct cluster_node *node)
             return;
         condition.reason = "the node left the cluster or its etcd session expired";
         condition.age_ms = node->absent_ms;
-    } else if (node->is_live && node->is_stale) {
-        if (!node->is_given_up) /* It may only be the last to resume after an outage. */
-            return;
-        condition.reason = "the node serves stale data, because it receives no changes from etcd";
+    } else if (node->is_live && node->is_in_doubt) {
+        condition.reason = node->is_stale ? "the node serves stale data, because it receives no changes from etcd"
+                                          : "the node has not been seen to be current yet";
+        condition.is_tentative = !node->is_given_up; /* It may only be the last to resume after an outage. */
     }
     alerting_report(n->late.alerting, &condition);
 }

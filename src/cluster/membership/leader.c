@@ -13,6 +13,12 @@ const struct node *leader_node(const struct membership *m)
     return m->leader.node;
 }
 
+bool node_is_acting_leader(const struct node *n)
+{
+    bool is_replaced = node_is_self(n) && n->membership->node_list.is_relieved;
+    return n == leader_node(n->membership) && !is_replaced;
+}
+
 /* Returns true if the key `leader` belongs to this node's current session. The name alone is not enough, because the
  * key may belong to an earlier session. */
 static bool has_leader_key(const struct membership *m)

@@ -129,6 +129,7 @@ static void apply_response(struct cluster_store *s, const struct node *from, con
     if (r->epoch < s->epoch.offset)
         return; /* The peer reads an etcd that has been replaced. */
     s->feed.pending = PEER_LEASE;
+    s->feed.has_delivered = request != PEER_FIND_FEEDER;
     if (request == PEER_FIND_FEEDER)
         start(s, from);
     else if (request == PEER_WATCH)

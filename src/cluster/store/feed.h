@@ -18,6 +18,7 @@
 
 struct feed {
     const struct node *peer; /* The node through which this one reads, or NULL. */
+    bool has_delivered;      /* It has sent more than its offer, which fits any path. */
     enum peer_kind pending;  /* The latest request, or PEER_LEASE if no response is awaited. */
     uint64_t serial;         /* Of that request. */
     uint64_t due_ms;         /* When the peer is given up or, without one, when the search continues. */

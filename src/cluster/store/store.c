@@ -271,7 +271,7 @@ void cluster_store_status(const struct cluster_store *s, struct cluster_status *
         out->applied_revision = epoch_public_revision(s, updates_delivered(s), TXN_POSITIONS - 1);
     out->etcd_revision = MAX(s->freshness.etcd_revision, s->replica.received);
     out->lag = MAX(s->freshness.last_write - s->replica.received, 0);
-    if (s->feed.peer != NULL)
+    if (s->feed.peer != NULL && s->feed.has_delivered)
         out->feeder = s->feed.peer->name;
     out->counts = s->counts;
     if (leader_node(s->membership) == membership_self(s->membership))

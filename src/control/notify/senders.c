@@ -98,7 +98,7 @@ static bool precedes_self(const struct node_list *nodes, const struct node_info 
     bool has_session = report.address != NULL;
     if (!has_session || other->is_behind)
         return false;
-    if (own.address == NULL || nodes->is_isolated)
+    if (own.address == NULL || nodes->is_isolated || nodes->is_relieved)
         return true;
     return !own.is_leader && (report.is_leader || strcmp(other->name, nodes->self->name) < 0);
 }

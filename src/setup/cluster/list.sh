@@ -86,7 +86,7 @@ print_hosts() {
             return is_silent == "true" ? "silent for " span(s) : span(s) " ago"
         }
         BEGIN {
-            format = "%-20s %-7s %-16s %-9s %-15s %-8s %s\n"
+            format = "%-20s %-7s %-16s %-11s %-15s %-8s %s\n"
             printf format, "NAME", "ROLE", "ADDRESS", "STATE", "HEARD", "VERSION", "RESOLVER"
         }
         { printf format, $1, $2, $3, $4, heard($5, $8), $6, $7 }'

@@ -3,6 +3,7 @@
 import json
 import pathlib
 import re
+import socket
 
 import pytest
 
@@ -89,6 +90,10 @@ def test_node_that_loses_large_packets_is_stale_everywhere_and_relieved(site, ro
     addresses = [host.address for host in site.network.hosts[:3]]
     stale.call("REGISTER", "job", "192.0.2.1", 0, "ID", "abandoned", "TTL", "20s")
     stale.call("REGISTER", "job", "192.0.2.2", 0, "ID", "permanent", "TTL", 0)
+    with site.network[3]:
+        backend = socket.create_server((site.network[3].address, 80), backlog=4096)
+    stale.call("REGISTER", "db", site.network[3].address, 80, "ID", "only", "TTL", 0, "CHECK", "tcp:// interval=1s")
+    site.wait_answer("db", [site.network[3].address])
     program = resolving_program(stale)
 
     site.network.drop_large_packets(number)
@@ -100,6 +105,11 @@ def test_node_that_loses_large_packets_is_stale_everywhere_and_relieved(site, ro
     with site.network[number]:  # A long reply would not reach another host.
         assert states(stale)[number] == "stale"
         assert name_servers(stale) == addresses
+        assert "although other nodes are current" in re.sub(r"\s+", " ", stale.cli("doctor", check=False).stdout)
+        assert "stale, leader" not in stale.cli("status", "cluster").stdout
+        servers = ",".join(f"{node.registry_host}:5380" for node in (stale, current[0]))
+        backup = stale.cli("-s", servers, "--timeout", "2s", "backup", stale.path("backup"), check=False)
+        assert backup.returncode == 1 and json.loads(pathlib.Path(stale.path("backup")).read_text())["backup"]["stale"]
     assert len(program.call("RESOLVE", "job")) > 0 and program.is_closed()
     for node in current:
         assert states(node) == ["stale" if n == number else "live" for n in range(3)]
@@ -107,8 +117,18 @@ def test_node_that_loses_large_packets_is_stale_everywhere_and_relieved(site, ro
         assert f"node {stale.node} is stale" in re.sub(r"\s+", " ", node.cli("doctor", check=False).stdout)
         assert name_servers(node) == [addresses[n] for n in numbers]
 
+    backend.close()
     site.wait_answer("job", ["192.0.2.2"], PROMISED_S, current)
     wait_until(lambda: ("expired", "abandoned") in told(current), PROMISED_S, "the others send the alerts")
+    wait_until(lambda: ("critical", "only") in told(current), PROMISED_S)
+    assert told([stale]) == []
+
+    for node in current:  # The stale node cannot read the tokens of the new processes, so they never hear it.
+        with site.network[nodes.index(node)]:
+            node.restart()
+    wait_until(lambda: all(states(node)[number] == "unreachable" for node in current))
+    assert f"node {stale.node} recovered" not in current[0].cli("events").stdout
+    assert f"node {stale.node}" in current[0].cli("alerts", check=False).stdout
 
     site.network.heal()
     wait_until(lambda: all(states(node) == ["live"] * 3 for node in nodes), PROMISED_S)
