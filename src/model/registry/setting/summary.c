@@ -61,11 +61,11 @@ static char *strip_comments(const struct registry_setting *s)
     return copy;
 }
 
-/* Appends the names of the sections in `text` that `baseline` lacks and, if `compares_options`, that differ there. The
- * stored form is canonical, so equal sections have equal texts. */
-static void list_sections(const char *text, const char *baseline, bool compares_options, struct buf *out)
+/* Appends the names of the sections in `config` that `baseline` lacks and, if `compares_options`, that differ there.
+ * The stored form is canonical, so equal sections have equal texts. */
+static void list_sections(const char *config, const char *baseline, bool compares_options, struct buf *out)
 {
-    const char *start = strstr(text, "\n[");
+    const char *start = strstr(config, "\n[");
     for (const char *end; (end = strstr(start + 1, "\n[")) != NULL; start = end) {
         size_t heading_len = strcspn(start + 1, "\n") + 2;
         char *wanted = xstrndup(start, compares_options ? (size_t)(end - start) + 2 : heading_len);
