@@ -134,7 +134,7 @@ static void on_request(struct vtimer *t)
         bool is_accepted = cluster_receive(call->to->cluster, &call->message);
         bool is_relieved =
             call->message.kind == PEER_PING && cluster_has_relieved(call->to->cluster, call->message.from);
-        send_reply(call, is_accepted ? 0 : ERR_UNAVAILABLE, is_relieved ? PEER_RELIEVED : 0, NULL);
+        send_reply(call, is_accepted ? 0 : ERR_UNAVAILABLE, is_relieved ? PEER_RELIEVED_MS : 0, NULL);
         return;
     }
     struct event ev = {.type = call->message.report.status == CHECK_NONE ? EVENT_RENEW : EVENT_REPORT,

@@ -85,8 +85,8 @@ static enum peer_kind kind_of(const struct command_call *call)
     return PEER_LEASE;
 }
 
-/* Passes another node's health message to the cluster, and acknowledges it with 0 or PEER_RELIEVED. The arguments
- * are: PEER <number> <kind> <service> <id> <node> <serial> <value> <status> <evidence> */
+/* Passes another node's health message to the cluster, and acknowledges it with 0 or PEER_RELIEVED_MS. The
+ * arguments are: PEER <number> <kind> <service> <id> <node> <serial> <value> <status> <evidence> */
 static enum command_outcome receive_health(struct command_call *call, enum peer_kind kind)
 {
     const struct resp_arg *argv = call->argv;
@@ -102,7 +102,7 @@ static enum command_outcome receive_health(struct command_call *call, enum peer_
         return command_fail(call, ERR_UNAVAILABLE, "this node has restarted and has not joined the cluster yet");
     bool is_stale_ping = kind == PEER_PING && message.id[0] != '\0';
     bool is_relieved = is_stale_ping && call->server->cluster->has_relieved(call->server->cluster->arg, message.from);
-    resp_int(&call->reply, is_relieved ? PEER_RELIEVED : 0);
+    resp_int(&call->reply, is_relieved ? PEER_RELIEVED_MS / 1000 : 0);
     return COMMAND_REPLIED;
 }
 

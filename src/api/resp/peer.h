@@ -13,7 +13,9 @@
 
 #define PEER_TOKEN_MAX 33 /* 32 hexadecimal digits and a NUL */
 
-#define PEER_RELIEVED 1 /* The reply to a PEER_PING from a stale node whose duties have been taken over. */
+/* The `lease_ms` in the reply to a PEER_PING from a stale node whose duties have been taken over. Like a lease, it is
+ * sent in seconds. */
+#define PEER_RELIEVED_MS 1000
 
 /* The last argument of a health message is the evidence after this prefix, or else "error". */
 #define PEER_EVIDENCE_PREFIX "evidence="

@@ -97,7 +97,7 @@ static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
     beat->has_failed = !peer_has_replied(code);
     if (!beat->has_failed)
         beat->heard_until_ms = ctx->now_ms + REPORT_MS;
-    if (code == 0 && lease_ms == PEER_RELIEVED)
+    if (code == 0 && lease_ms == PEER_RELIEVED_MS)
         staleness_note_relief(n->membership);
 
     /* If this node is overloaded, reports to all nodes would only add to that. */
