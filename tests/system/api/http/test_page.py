@@ -395,7 +395,7 @@ def test_instance_appears_turns_red_and_leaves(page):
     assert red > 1.5 * green and red > 1.5 * blue
     page.call("REGISTER", "web", "10.0.0.5", 80, "ID", "web-1", "TTL", "1s", "CHECK", "ttl 1h")
     b.wait(lambda: states(b) == {} and rows(b) == ["web\ndown"], what="the lease expires")
-    b.wait(lambda: changes(b)[0] == "web web-1 expired")
+    b.wait(lambda: re.fullmatch(r"web web-1 expired since [\d:]+", changes(b)[0]))  # It had failed before.
     b.open("about:blank")
     b.open(f"http://{page.http}/#/web")
     b.wait(lambda: rows(b) == ["web\ndown"] and "web-1 is excluded, expired" in str(b.texts(".expired li")))

@@ -422,7 +422,8 @@ def test_the_open_page_equals_a_new_one_after_random_changes(lasting, b):
                     wait_until(are_equal)
                 except AssertionError:
                     assert pages[0] == pages[1], history
-                names = [line.split()[0] for line in s.cli("ls").stdout.splitlines()[1:]]
+                table = s.cli("ls").stdout.split("\n\n")[0]  # Notes on drains may follow.
+                names = [line.split()[0] for line in table.splitlines()[1:]]
                 b.wait(lambda: sorted(b.texts("#services span")) == sorted(names), what=f"{names} after {history}")
         finally:
             b.resize(*b.size)
