@@ -7,6 +7,7 @@ import subprocess
 
 from resp_client import RespClient
 from tools import Tool
+from waiting import wait_until
 
 
 class Counter:
@@ -36,6 +37,8 @@ class Counter:
         return self.server
 
     def of_server(self, action):
+        # The delayed write of earlier events would otherwise count for this action.
+        wait_until(lambda: "history_waiting:0" in self.client.call("INFO", "notify"), what="the history is saved")
         assert self.client.call("ECHO", "x") == "x"
         self.take()
         action()

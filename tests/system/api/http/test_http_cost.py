@@ -48,7 +48,6 @@ def cost_of_change(counted, path, n_watchers, change, wakes=True):
 
 def costs(counted):
     s, host = counted.server, address(3)
-    wait_until(lambda: not s.call("INFO", "notify")["history_waiting"], what="the registrations are in the history")
 
     def repeated(method, *paths):
         return counted.of_server(lambda: [call(s, 3, method, path) for path in paths * 3])
