@@ -1,7 +1,8 @@
-/* The length of fixed arrays, and the growth of arrays on the heap. */
+/* The length of fixed arrays, the growth of arrays on the heap, and the search in sorted ones. */
 #ifndef BASE_ARRAY_H
 #define BASE_ARRAY_H
 
+#include <stdbool.h>
 #include <stdint.h>
 #include <stdlib.h>
 
@@ -18,6 +19,21 @@ static inline NEVER_NULL void *array_reserve(void *items, size_t size, size_t n,
         return items;
     *cap = *cap == 0 ? first_cap : 2 * *cap;
     return xreallocarray(items, *cap, size);
+}
+
+/* Returns the position of the first of `n` sorted items that is not before `key`, or `n` if all are. */
+static inline size_t array_lower_bound(const void *items, size_t size, size_t n, uint64_t key,
+                                       bool (*is_before)(const void *item, uint64_t key))
+{
+    size_t low = 0, high = n;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (is_before((const char *)items + middle * size, key))
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
 }
 
 /* Frees `n` strings and the array that holds them. */

@@ -43,18 +43,15 @@ void history_fini(struct history *h)
 
 /* ── the list of chunks ── */
 
+static bool has_lower_index(const void *chunk, uint64_t index)
+{
+    return ((const struct history_chunk *)chunk)->index < index;
+}
+
 /* Returns the position of the first chunk whose index is at least `index`. */
 static size_t position_of(const struct history *h, uint32_t index)
 {
-    size_t low = 0, high = h->n_chunks;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (h->chunks[middle].index < index)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return array_lower_bound(h->chunks, sizeof(*h->chunks), h->n_chunks, index, has_lower_index);
 }
 
 static struct history_chunk *find_or_add_chunk(struct history *h, uint32_t index)

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
@@ -37,18 +38,14 @@ void recent_events_fini(struct recent_events *recent)
 
 /* ── finding ── */
 
+static bool is_numbered_up_to(const void *entry, uint64_t number)
+{
+    return ((const struct recent_entry *)entry)->number <= number;
+}
+
 uint32_t recent_events_index(const struct recent_events *recent, uint64_t after)
 {
-    uint32_t low = 0;          /* the events before `low` have numbers up to `after` */
-    uint32_t high = recent->n; /* those from `high` on have higher numbers */
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-        if (recent->entries[middle].number <= after)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return (uint32_t)array_lower_bound(recent->entries, sizeof(*recent->entries), recent->n, after, is_numbered_up_to);
 }
 
 /* The hashes are seeded and have 64 bits, so they stand for the names. */

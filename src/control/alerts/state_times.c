@@ -36,18 +36,15 @@ void state_times_fini(struct state_times *times)
     free(times->entries);
 }
 
+static bool has_lower_hash(const void *entry, uint64_t subject_hash)
+{
+    return (*(const struct recent_entry *const *)entry)->subject_hash < subject_hash;
+}
+
 /* Returns the position of the subject's newest event, if it has any. */
 static size_t position_of(const struct state_times *times, uint64_t subject_hash)
 {
-    size_t low = 0, high = times->n;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (times->entries[middle]->subject_hash < subject_hash)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return array_lower_bound(times->entries, sizeof(struct recent_entry *), times->n, subject_hash, has_lower_hash);
 }
 
 /* Returns the name of the state that the event has given its instance, or NULL if it has left the state as it was. An
