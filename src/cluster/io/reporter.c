@@ -217,7 +217,7 @@ static void check_node(struct local_node *n, const struct cluster_node *node)
     } else if (node->is_live && node->is_in_doubt) {
         condition.reason = node->is_stale ? "the node serves stale data, because it receives no changes from etcd"
                                           : "the node has not been seen to be current yet";
-        condition.is_tentative = !node->is_given_up; /* It may only be the last to resume after an outage. */
+        condition.is_tentative = !node->is_relieved; /* It may only be the last to resume after an outage. */
     }
     alerting_report(n->late.alerting, &condition);
 }

@@ -227,6 +227,6 @@ bool heartbeat_begin(struct membership *m)
         if (conclude(m, n))
             has_changed = true;
     }
-    staleness_tell_leader(m);
+    staleness_notify_leader(m);
     return has_changed;
 }

@@ -101,7 +101,7 @@ void leader_begin(struct membership *m)
     struct leader *l = &m->leader;
     if (leader_is_self(m))
         retry_reset(&l->retry);
-    bool has_leader = l->node != NULL && !node_is_given_up(l->node);
+    bool has_leader = l->node != NULL && !node_is_relieved(l->node);
     if (has_leader || l->is_campaigning)
         return;
     if (context_due_or_schedule(m->ctx, l->retry.at_ms))

@@ -13,7 +13,7 @@
 #define INTERVAL_MS 1000
 #define LIFETIME_MS 4000 /* Of a message. Several in a row may be lost or late. */
 
-static void tell(struct membership *m, const struct node *to, const struct node *stale)
+static void report_stale(struct membership *m, const struct node *to, const struct node *stale)
 {
     message_send(m, to, (struct proxy_request){.kind = PEER_STALE, .service = "", .id = stale->name});
 }
@@ -24,13 +24,13 @@ bool staleness_is_announced(const struct membership *m)
     return m->self->staleness.is_stale && m->ctx->now_ms >= m->not_stale_ms + INTERVAL_MS;
 }
 
-void staleness_tell_leader(struct membership *m)
+void staleness_notify_leader(struct membership *m)
 {
     bool may_be_current = leader_node(m) != NULL && !m->node_list.is_outage_shared;
     if (!staleness_is_announced(m) || !may_be_current || !context_due_or_schedule(m->ctx, m->stale_message_ms))
         return;
     m->stale_message_ms = context_schedule_in(m->ctx, INTERVAL_MS);
-    tell(m, leader_node(m), m->self);
+    report_stale(m, leader_node(m), m->self);
 }
 
 /* The nodes resume at different times after an outage, and the first must not judge the others at once. But a short
@@ -61,7 +61,7 @@ void staleness_receive(struct membership *m, const struct node *from, const stru
         return;
     LIST_FOR_EACH (const struct node, n, &m->nodes, link)
         if (n != stale && node_is_witness(n))
-            tell(m, n, stale);
+            report_stale(m, n, stale);
 }
 
 void staleness_note_relief(struct membership *m)
@@ -104,14 +104,14 @@ bool node_is_in_doubt(const struct node *n)
     return n->staleness.is_stale || n->heartbeat.has_failed || m->ctx->now_ms < unsettled_ms + STALE_PATIENCE_MS;
 }
 
-uint64_t node_given_up_ms(const struct node *n)
+uint64_t node_relieved_ms(const struct node *n)
 {
     if (!n->info.is_behind)
         return UINT64_MAX;
     return n->staleness.behind_since_ms + STALE_PATIENCE_MS;
 }
 
-bool node_is_given_up(const struct node *n)
+bool node_is_relieved(const struct node *n)
 {
-    return n->membership->ctx->now_ms >= node_given_up_ms(n);
+    return n->membership->ctx->now_ms >= node_relieved_ms(n);
 }

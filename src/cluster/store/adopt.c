@@ -51,7 +51,7 @@ static uint64_t orphaned_ms(const struct cluster_store *s, const struct node *ow
 {
     const struct node *self = s->keys.self->node;
     if (node_has_session(owner))
-        return node_given_up_ms(owner);
+        return node_relieved_ms(owner);
     if (owner->info.is_down)
         return owner->grace_from_ms + s->ctx->options.grace_ms;
     uint64_t since_ms = owner->dead_ms;
@@ -151,7 +151,7 @@ static bool is_abandoned(const struct cluster_store *s, const struct key *k)
 }
 
 /* Returns true if this node should write the instance now: to restore it after an etcd restore has lost it (is_lost),
- * to adopt it, to make it critical, or to delete it. Its owner is this node, has no session or is given up. */
+ * to adopt it, to make it critical, or to delete it. Its owner is this node, has no session or has been relieved. */
 static bool should_adopt(const struct cluster_store *s, const struct key *k)
 {
     if (write_find(s, k->path) != NULL)
@@ -262,7 +262,7 @@ void adopt_begin(struct cluster_store *s)
         if (owner == s->keys.self) {
             if (s->keys.n_lost > 0)
                 scan_orphans(s, owner, &budget);
-        } else if (node_has_session(owner->node) && !node_is_given_up(owner->node)) {
+        } else if (node_has_session(owner->node) && !node_is_relieved(owner->node)) {
             rebalance_imported(s, owner);
         } else {
             scan_orphans(s, owner, &budget);
