@@ -124,9 +124,9 @@ static const char *name_of(const struct registry_change *x, const struct onset *
         return change_kind_name(x->kind);
 
     bool is_loss = x->is_removed && x->kind != CHANGE_DEREGISTERED;
-    bool is_told = has_alert && (is_only_state || is_loss);
+    bool is_in_alert = has_alert && (is_only_state || is_loss);
     bool is_unchanged = is_only_state ? x->old_state == x->new_state : x->kind == CHANGE_OVERRIDDEN;
-    return is_told || is_unchanged ? NULL : change_kind_name(x->kind);
+    return is_in_alert || is_unchanged ? NULL : change_kind_name(x->kind);
 }
 
 static const char *reason_of(const struct registry_change *x, const char *name, char out[CHECKS_REASON_MAX])
@@ -244,8 +244,9 @@ bool notice_is_about_health(const struct alert_event *notice)
 {
     char name[NOTICE_VALUE_MAX];
     notice_detail(notice, "event", name);
-    return strcmp(name, NOTICE_FAILING) == 0 || strcmp(name, NOTICE_RECOVERED) == 0 ||
-           strcmp(name, NOTICE_SILENT) == 0 || strcmp(name, NOTICE_HEARD) == 0;
+    bool is_about_checks = strcmp(name, NOTICE_FAILING) == 0 || strcmp(name, NOTICE_RECOVERED) == 0;
+    bool is_about_client = strcmp(name, NOTICE_SILENT) == 0 || strcmp(name, NOTICE_HEARD) == 0;
+    return is_about_checks || is_about_client;
 }
 
 struct actor notice_actor(const struct alert_event *notice)

@@ -407,9 +407,10 @@ static int try_commit(struct sqlite_file *f, const struct sqlite_write *writes, 
 int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes, const struct kv *kv, struct err *e)
 {
     int rc = try_commit(f, writes, kv, e);
-    bool lacks_space = rc != 0 && f->is_full && !f->is_in_doubt && f->database.db != NULL;
+    bool lacks_space = rc != 0 && f->is_full;
+    bool may_repeat = !f->is_in_doubt && f->database.db != NULL;
     /* After a checkpoint, the second attempt reuses the WAL instead of extending it. */
-    if (lacks_space && sqlite3_wal_checkpoint(f->database.db, NULL) == SQLITE_OK)
+    if (lacks_space && may_repeat && sqlite3_wal_checkpoint(f->database.db, NULL) == SQLITE_OK)
         rc = try_commit(f, writes, kv, e);
     return rc;
 }
