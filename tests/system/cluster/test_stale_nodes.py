@@ -9,6 +9,7 @@ import pytest
 
 import hosts
 from cluster import Cluster
+from notifications import events_in
 from resp_client import RespClient
 from waiting import stays, wait_until
 
@@ -74,11 +75,9 @@ def resolving_program(node):
     return program
 
 
-def told(nodes):
+def notified(nodes):
     """Returns the event and the subject of all that the notifiers have received."""
-    text = "".join(path.read_text() for node in nodes if (path := pathlib.Path(node.path("sent"))).exists())
-    messages = json.loads("[" + text.replace("}{", "},{") + "]")  # tee concatenates them
-    return [(e["event"], e["id"] or e["service"]) for message in messages for e in message["events"]]
+    return [(e["event"], e["id"] or e["service"]) for node in nodes for e in events_in(node.path("sent"))]
 
 
 @pytest.mark.parametrize("role", ["follower", "leader"])
@@ -99,7 +98,7 @@ def test_node_that_loses_large_packets_is_stale_everywhere_and_relieved(site, ro
     site.network.drop_large_packets(number)
     large = [word for k in range(8) for word in ("META", f"k{k}", "x" * 400)]
     current[0].call("REGISTER", "web", "192.0.2.3", 0, "TTL", 0, *large)
-    wait_until(lambda: ("degraded", f"node {stale.node}") in told(current), PROMISED_S, "a notification names it")
+    wait_until(lambda: ("degraded", f"node {stale.node}") in notified(current), PROMISED_S, "a notification names it")
     assert f"/rollcall/nodes/{stale.node}" in site.etcd.ctl_at(numbers[0], "get", "--prefix", "/rollcall/nodes/")
 
     with site.network[number]:  # A long reply would not reach another host.
@@ -119,9 +118,9 @@ def test_node_that_loses_large_packets_is_stale_everywhere_and_relieved(site, ro
 
     backend.close()
     site.wait_answer("job", ["192.0.2.2"], PROMISED_S, current)
-    wait_until(lambda: ("expired", "abandoned") in told(current), PROMISED_S, "the others send the alerts")
-    wait_until(lambda: ("critical", "only") in told(current), PROMISED_S)
-    assert told([stale]) == []
+    wait_until(lambda: ("expired", "abandoned") in notified(current), PROMISED_S, "the others send the alerts")
+    wait_until(lambda: ("critical", "only") in notified(current), PROMISED_S)
+    assert notified([stale]) == []
 
     for node in current:  # The stale node cannot read the tokens of the new processes, so they never hear it.
         with site.network[nodes.index(node)]:

@@ -10,6 +10,7 @@ import time
 
 from certificates import Authority, ClusterCredentials, reload, tls_options
 from http_client import http_request
+from notifications import messages_in
 from waiting import wait_until
 
 
@@ -63,8 +64,7 @@ def test_last_week_is_critical_and_the_alert_names_the_file(server, tmp_path):
                options={"registry.tls_cert": pem, "registry.tls_key": key})
 
     def sent(name):
-        text = (tmp_path / name).read_text() if (tmp_path / name).exists() else ""
-        return [message["severity"] for message in json.loads("[" + text.replace("}{", "},{") + "]")]
+        return [message["severity"] for message in messages_in(tmp_path / name)]
 
     def finding():
         command = [s.client, "-s", f"unix:{s.unix_path}", "doctor", "--json", "--root", s.directory]

@@ -16,6 +16,7 @@ from checked_service import A, B, C, Endpoint
 from cli_process import CliProcess
 from http_client import http_request
 from listing import alerts, pairs, state
+from notifications import events_in
 from resp_client import Error, RespClient, encode
 from waiting import wait_until
 
@@ -39,13 +40,7 @@ def story(node, *words):
 
 def sent(nodes):
     """Returns the events in the messages of all nodes."""
-    texts = []
-    for node in nodes:
-        if os.path.exists(node.path("sent")):
-            with open(node.path("sent"), encoding="utf-8") as f:
-                texts.append(f.read())
-    messages = json.loads("[" + "".join(texts).replace("}{", "},{") + "]")  # tee concatenates them
-    return [e for message in messages for e in message["events"]]
+    return [e for node in nodes for e in events_in(node.path("sent"))]
 
 
 class Site:
@@ -118,9 +113,9 @@ def test_times_count_from_the_failure_also_across_a_restart(site):
     assert up["duration_ms"] == passing["duration_ms"] >= 27000
     assert abs(up["since_us"] - failing["time_us"]) < SECOND_US
     wait_until(lambda: any(e["event"] == "service_up" for e in sent(site.nodes)), 30)
-    told = [e for e in sent(site.nodes) if e["service"] == "db"]
-    assert sorted(e["event"] for e in told) == ["critical", "passing", "service_down", "service_up"]
-    assert all(abs(e["since_us"] - failing["time_us"]) < SECOND_US for e in told)
+    about_db = [e for e in sent(site.nodes) if e["service"] == "db"]
+    assert sorted(e["event"] for e in about_db) == ["critical", "passing", "service_down", "service_up"]
+    assert all(abs(e["since_us"] - failing["time_us"]) < SECOND_US for e in about_db)
 
 
 def test_short_failure_is_recorded_without_an_alert(server):

@@ -1,8 +1,6 @@
 """Each alert is sent once, even across crashes, upgrades and leader changes."""
 
 import contextlib
-import json
-import os
 import re
 import socket
 import sqlite3
@@ -10,6 +8,7 @@ import sqlite3
 import pytest
 
 import store_file
+from notifications import messages_in
 from ports import free_port
 from waiting import wait_until
 
@@ -23,10 +22,7 @@ SQLITE = {"store.type": "sqlite", "store.path": "{directory}/registry.db"}
 
 
 def messages(s):
-    if not os.path.exists(s.path("received")):
-        return []
-    with open(s.path("received"), encoding="utf-8") as f:
-        return json.loads("[" + f.read().replace("}{", "},{") + "]")  # tee concatenates the messages
+    return messages_in(s.path("received"))
 
 
 def notified(s):

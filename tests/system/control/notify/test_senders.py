@@ -1,13 +1,12 @@
 """An alert is sent as long as any node of a cluster has a notifier for it, and only once for each notifier."""
 
-import json
-import os
 import pathlib
 import socket
 
 import pytest
 
 from certificates import Authority, reload
+from notifications import events_in
 from waiting import lasts, wait_until
 
 SHORT = {"etcd.session": "3s", "etcd.max_staleness": "1s"}
@@ -19,11 +18,7 @@ def notifier(name, filters=""):
 
 def sent(node, name, about=""):
     """Returns the events that `node` has sent through the notifier, such as "critical web/a"."""
-    if not os.path.exists(node.path(name)):
-        return []
-    with open(node.path(name), encoding="utf-8") as f:
-        messages = json.loads("[" + f.read().replace("}{", "},{") + "]")  # tee concatenates the messages
-    events = (f"{e['event']} {e['service'] or ''}/{e['id'] or ''}" for m in messages for e in m["events"])
+    events = (f"{e['event']} {e['service'] or ''}/{e['id'] or ''}" for e in events_in(node.path(name)))
     return [event for event in events if about in event]
 
 

@@ -15,12 +15,12 @@ the machine may be slow. A saturator should therefore block a resource indefinit
 import contextlib
 import dataclasses
 import json
-import os
 import socket
 import typing
 
 from access_fixture import connect, secret
 from http_client import http_request
+from notifications import events_in
 from resp_client import Error
 from upstream import ADDRESS
 from waiting import wait_until
@@ -66,15 +66,10 @@ def saturates(*resources, options=None, config="", in_cluster=False, upstream=No
 
 def sent_alerts(s):
     """Returns the (event, service) pairs that the notifier has received."""
-    if not os.path.exists(s.path("alerts")):
-        return []
-    with open(s.path("alerts"), encoding="utf-8") as f:
-        text = f.read()
     try:
-        messages = json.loads("[" + text.replace("}{", "},{") + "]")  # tee concatenates the messages.
+        return [(event["event"], event["service"]) for event in events_in(s.path("alerts"))]
     except json.JSONDecodeError:
         return []  # tee is still writing.
-    return [(event["event"], event["service"]) for message in messages for event in message["events"]]
 
 
 def is_served(s):
