@@ -126,13 +126,14 @@ def test_node_that_loses_large_packets_is_stale_everywhere_and_relieved(site, ro
         with site.network[nodes.index(node)]:
             node.restart()
     wait_until(lambda: all(states(node)[number] == "unreachable" for node in current))
-    assert f"node {stale.node} recovered" not in current[0].cli("events").stdout
-    assert f"node {stale.node}" in current[0].cli("alerts", check=False).stdout
+    [leader] = wait_until(lambda: [node for node in current if node.call("INFO", "cluster")["leader"] == node.node])
+    assert all(f"node {stale.node} recovered" not in node.cli("events").stdout for node in current)
+    assert f"node {stale.node}" in leader.cli("alerts", check=False).stdout
 
     site.network.heal()
     wait_until(lambda: all(states(node) == ["live"] * 3 for node in nodes), PROMISED_S)
     wait_until(lambda: all(name_servers(node) == addresses for node in nodes))
-    wait_until(lambda: f"node {stale.node}" not in current[0].cli("alerts", check=False).stdout)
+    wait_until(lambda: f"node {stale.node}" not in leader.cli("alerts", check=False).stdout)
     site.wait_answer("job", ["192.0.2.2"])
 
 

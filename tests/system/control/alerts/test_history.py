@@ -108,8 +108,9 @@ def test_times_count_from_the_failure_also_across_a_restart(site):
 
         wait_until(lambda: any(e["event"] == "service_down" for e in sent(site.nodes)), 30)
         db.status = 200
-        [up] = wait_until(lambda: named(node, "service_up", "db"), 30)
-    [passing] = named(node, "passing", "db")
+        wait_until(lambda: named(node, "service_up", "db"), 30)
+    history = events(node, "db")  # Between two listings, the leader's copies may replace this node's times.
+    [up], [passing] = ([e for e in history if e["event"] == name] for name in ("service_up", "passing"))
     assert up["duration_ms"] == passing["duration_ms"] >= 27000
     assert abs(up["since_us"] - failing["time_us"]) < SECOND_US
     wait_until(lambda: any(e["event"] == "service_up" for e in sent(site.nodes)), 30)
