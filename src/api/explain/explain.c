@@ -458,6 +458,13 @@ static bool has_tag_check(const struct service *s)
 static void describe_unknown_label(struct explanation *x)
 {
     const char *name = x->service->name;
+    if (x->match.is_combination) {
+        add_sentence(x, "The service %s has both parts of this name, but tags, IDs and port names do not combine.",
+                     name);
+        add_sentence(x, "Use only one of them.");
+        return;
+    }
+
     add_sentence(x, "The service %s has no instance with this tag, ID or port name.", name);
     if (has_tag_check(x->service))
         add_sentence(x, "A check with tag= gives its tag only while it passes; `rollcall ls %s` shows the results.",

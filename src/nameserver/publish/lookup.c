@@ -151,6 +151,25 @@ static bool is_balanced(const struct service *s, const struct member_list *list)
     return false;
 }
 
+/* Returns true if LABEL.SERVICE is the name of a tag, an ID or a named port. */
+static bool has_label(const struct publisher *p, const struct service *s, const char *label)
+{
+    const struct name_parts parts = {.service = s->folded, .label = label, .may_be_port = true};
+    return registry_instance(s, label) != NULL || find_parts(p, parts) != NULL;
+}
+
+/* Returns true if `label` consists of two that each have a name, as _PORT._tcp.TAG does. */
+static bool is_combination(const struct publisher *p, const struct service *s, const char *label)
+{
+    char first[DNS_NAME_MAX];
+    for (const char *dot = strchr(label, '.'); dot != NULL; dot = strchr(dot + 1, '.')) {
+        snprintf(first, sizeof(first), "%.*s", (int)(dot - label), label);
+        if (has_label(p, s, first) && has_label(p, s, dot + 1))
+            return true;
+    }
+    return false;
+}
+
 /* Sets the members of `out` that describe the service and its instances, if the name refers to any. */
 static void lookup_service(const struct publisher *p, struct name_parts parts, struct publish_lookup *out)
 {
@@ -167,8 +186,10 @@ static void lookup_service(const struct publisher *p, struct name_parts parts, s
         out->label = out->only->spec->id;
     } else {
         const struct pub_name *n = find_parts(p, parts);
-        if (n == NULL)
+        if (n == NULL) {
+            out->is_combination = parts.label != NULL && is_combination(p, s, parts.label);
             return;
+        }
         if (parts.label != NULL)
             out->label = n->shared.label;
         out->is_id = n->shared.kind == NAME_STATED_ID;

@@ -149,6 +149,7 @@ struct publish_lookup {
     bool is_id;                       /* The name is an exact or stated ID, which resolves whatever the health. */
     bool is_peers;                    /* The name returns all its instances, whatever their state. */
     bool is_all;                      /* The name starts with "all.", so it includes standby instances. */
+    bool is_combination;              /* It does not exist, but joins two tags, IDs or port names that do. */
     bool is_balanced;                 /* Load balancing may omit addresses from its responses, in some region. */
     bool is_local, is_static;         /* The name is in a local domain; static zone data defines it alone. */
     bool is_remote;                   /* The name is in the subdomain of another cluster. */

@@ -23,6 +23,19 @@ def passing(s, **request):
     return {name: int(n) for name, n in re.findall(r'_instances{service="(.*)",state="passing"} (\d+)', text)}
 
 
+def test_a_tag_and_a_port_name_do_not_combine(server):
+    s = server()
+    assert s.cli("register", "db", "10.0.0.1:5432", "--id", "one", "--tag", "primary", "--tag", "v1.2",
+                 "--named-port", "postgresql=5432").returncode == 0
+    for name in ("_postgresql._tcp.primary.db", "_postgresql._tcp.one.db", "v1.2.primary.db"):
+        assert s.query_records(f"{name}.service.local", "SRV") == []
+        assert "do not combine" in explain(s, name)[0], name
+    for name in ("_postgresql._tcp.replica.db", "_mysql._tcp.primary.db", "_postgresql._udp.primary.db"):
+        assert "has no instance with this tag" in explain(s, name)[0], name
+    for name in ("_postgresql._tcp.db", "primary.db"):
+        assert "1 of them included" in explain(s, name)[0], name
+
+
 def test_every_instance_is_explained(server):
     s = server()
     register(s, "my_web", "a", "TAG", "v1")
