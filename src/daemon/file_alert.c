@@ -26,8 +26,8 @@ static void judge_service_files(struct server *s)
     struct file_alert *a = &s->file_alert;
     const char *service_file = modules_status(&s->modules).invalid_file;
     if (a->reason.code == 0 && service_file != NULL)
-        err_set(&a->reason, ERR_BADARG,
-                "%.120s is invalid or unreadable, so instances may be missing after a restart; " REMEDY, service_file);
+        err_set(&a->reason, ERR_BADARG, "%.120s is invalid or unreadable, so its changes have no effect; " REMEDY,
+                service_file);
 }
 
 void file_alert_loaded(struct server *s, struct inputs *in, const struct err *e)

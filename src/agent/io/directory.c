@@ -10,23 +10,20 @@
  * their share of the traffic. */
 #include "agent/io/directory.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/hash.h"
-#include "base/io/file.h"
 #include "base/io/trust.h"
 #include "base/list.h"
 #include "base/log.h"
 #include "base/map.h"
 #include "base/xalloc.h"
 #include "control/health/io/port_check.h"
+#include "control/servicefile/io/copies.h"
 #include "control/servicefile/merge.h"
-
-#define COPIES_NAME "valid-services"
 
 struct agent_file {
     struct map_node node;        /* in directory->files */
@@ -49,7 +46,7 @@ struct file_id {
 
 struct directory {
     struct directory_options options;
-    char *copies; /* the directory with copies of the valid files, or NULL */
+    struct service_copies copies;
     struct source *source;
     struct services_watch *watch;
     struct map files;
@@ -74,7 +71,7 @@ static void report(uint64_t *problem_hash, const char *reason, const char *impac
 
 static bool join_path(const char *dir, const char *name, char out[PATH_MAX])
 {
-    return dir != NULL && snprintf(out, PATH_MAX, "%s/%s", dir, name) < PATH_MAX;
+    return snprintf(out, PATH_MAX, "%s/%s", dir, name) < PATH_MAX;
 }
 
 /* ── the files of the server ── */
@@ -111,23 +108,6 @@ static bool is_read_by_server(const struct directory *d, const struct stat *st)
         if (ids[i].device == st->st_dev && ids[i].inode == st->st_ino)
             return true;
     return d->is_same_dir;
-}
-
-/* ── the last valid contents ── */
-
-/* Saves a valid file for an agent that finds it invalid at startup. */
-static void save_copy(const struct directory *d, const struct services_file *f)
-{
-    char path[PATH_MAX];
-    if (join_path(d->copies, f->name, path) && file_replace(path, f->text, f->len, 0600, FILE_NO_SYNC) != 0)
-        log_event(LOG_LEVEL_WARN, "state_not_saved", "path", path, "reason", strerror(errno), NULL);
-}
-
-static void remove_copy(const struct directory *d, const char *name)
-{
-    char path[PATH_MAX];
-    if (join_path(d->copies, name, path))
-        (void)unlink(path);
 }
 
 /* ── one file ── */
@@ -251,7 +231,7 @@ static int load(struct directory *d, struct agent_file *file, const char *dir, c
         file->content = content;
         file->text_hash = hash;
         file->has_content = true;
-        save_copy(d, f);
+        service_copies_save(&d->copies, f);
     } else if (is_parsed) {
         set_refused(file, content);
     } else {
@@ -354,20 +334,9 @@ static int on_copy(void *arg, const struct services_file *f)
 {
     struct directory *d = arg;
     struct err e;
-    if (load(d, get_file(d, f->name), d->copies, f, &e) != 0)
-        remove_copy(d, f->name);
+    if (load(d, get_file(d, f->name), d->copies.path, f, &e) != 0)
+        service_copies_remove(&d->copies, f->name);
     return 0;
-}
-
-/* The copies have a subdirectory, because the state directory may be that of a unit which has started the agent. */
-static void load_copies(struct directory *d)
-{
-    char path[PATH_MAX];
-    if (!join_path(d->options.state_path, COPIES_NAME, path))
-        return;
-    d->copies = xstrdup(path);
-    (void)mkdir(path, 0700); /* save_copy reports a failure. */
-    (void)!services_dir_read(path, on_copy, d, NULL);
 }
 
 /* ── the directory ── */
@@ -435,7 +404,7 @@ static void scan(void *self)
     MAP_FOR_EACH_SAFE (struct agent_file, file, &d->files, node) {
         if (file->is_present)
             continue;
-        remove_copy(d, file->name);
+        service_copies_remove(&d->copies, file->name);
         free_file(d, file);
     }
 
@@ -477,7 +446,8 @@ struct directory *directory_start(struct ev_loop *loop, struct inventory *invent
     d->options = *o;
     d->source = inventory_add_source(inventory);
     d->watch = services_watch_new(loop, &(struct services_watch_callbacks){.arg = d, .changed = scan});
-    load_copies(d);
+    service_copies_init(&d->copies, o->state_path);
+    service_copies_read(&d->copies, NULL, on_copy, d);
     scan(d);
     return d;
 }
@@ -493,6 +463,6 @@ void directory_free(struct directory *d)
     buf_fini(&d->refusals);
     buf_fini(&d->server_files);
     services_watch_free(d->watch);
-    free(d->copies);
+    service_copies_fini(&d->copies);
     free(d);
 }

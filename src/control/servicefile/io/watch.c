@@ -190,6 +190,16 @@ int services_dir_read(const char *path, services_file_fn *each, void *arg, struc
     return rc;
 }
 
+int services_dir_read_file(const char *path, const char *name, services_file_fn *each, void *arg)
+{
+    int dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (dir < 0)
+        return directory_error(path, NULL);
+    int rc = visit_file(dir, name, each, arg);
+    close(dir);
+    return rc;
+}
+
 char *services_dir_id(const char *path, char out[SERVICES_DIR_ID_SIZE])
 {
     char boot_id[64];

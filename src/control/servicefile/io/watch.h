@@ -35,6 +35,8 @@ typedef int services_file_fn(void *arg, const struct services_file *f);
  * and is returned. Otherwise returns 0, ERR_NOTFOUND if the directory does not exist, or ERR_IO if it cannot be
  * listed. */
 int services_dir_read(const char *path, services_file_fn *each, void *arg, struct err *e) MUST_CHECK;
+/* Like services_dir_read, for the one file whose `name` that function has given. */
+int services_dir_read_file(const char *path, const char *name, services_file_fn *each, void *arg) MUST_CHECK;
 /* Returns whether the directory's service files are small enough to apply in a few milliseconds. A directory that
  * cannot be opened counts as small. */
 bool services_dir_is_small(const char *path);

@@ -118,6 +118,49 @@ def test_invalid_file_at_startup_is_logged_and_ignored(site):
                'impact="the file is ignored"')
 
 
+def break_with_a_typo(path):
+    put(path, '{"services": {"web": ["10.0.0.9:80",]}}')
+
+
+def make_unreadable(path):
+    path.unlink()
+    path.mkdir()  # fails even for root
+
+
+def make_directory_unreadable(path):
+    shutil.rmtree(path.parent)
+    path.parent.write_text("")
+
+
+@pytest.mark.parametrize("damage", [break_with_a_typo, make_unreadable, make_directory_unreadable])
+def test_last_valid_contents_outlast_restarts(site, damage):
+    s = site({"web.json": text(web=[A])}, **{"store.type": "sqlite"})
+    put(s.services / "web.json", text(web=["10.0.0.6:80"]))
+    wait_for(s, "web", ["10.0.0.6"])
+    s.stop()
+    damage(s.services / "web.json")
+    assert addresses(s.start(), "web") == ["10.0.0.6"]
+    s.wait_log("remain in effect")
+    assert addresses(s.restart(), "web") == ["10.0.0.6"]
+    assert subprocess.run([*s.command, "-t"], capture_output=True, timeout=TIMEOUT_S).returncode == 1
+
+
+def test_deleted_definitions_do_not_return_with_an_invalid_file(site):
+    names = ["emptied", "deleted", "unseen"]
+    s = site({f"{name}.json": text(**{name: [A]}) for name in names}, **{"store.type": "sqlite"})
+    put(s.services / "emptied.json", text())
+    (s.services / "deleted.json").unlink()
+    wait_for(s, "deleted", [])
+    s.stop()
+    (s.services / "unseen.json").unlink()
+    break_with_a_typo(s.services / "deleted.json")
+    s.start().stop()
+    for name in names:
+        break_with_a_typo(s.services / f"{name}.json")
+    s.start()
+    assert [addresses(s, name) for name in names] == [[], [], []]
+
+
 def test_config_check_rejects_invalid_files(site):
     s = site({"web.json": text(web=[A])})
     command = [*s.command, "-t"]
