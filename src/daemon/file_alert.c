@@ -35,7 +35,9 @@ void file_alert_loaded(struct server *s, struct inputs *in, const struct err *e)
     struct file_alert *a = &s->file_alert;
     a->reason.code = 0;
     a->has_failed_reload = in == NULL;
-    if (in == NULL && e->line != 0)
+    if (in == NULL && e->code == ERR_BLOCKED)
+        err_set(&a->reason, ERR_BADARG, "%s is empty, so the next start will drop its records", e->file);
+    else if (in == NULL && e->line != 0)
         err_set(&a->reason, ERR_BADARG, "%s:%u " START_WILL_FAIL, e->file, e->line);
     else if (in == NULL)
         err_set(&a->reason, ERR_BADARG, "%s " START_WILL_FAIL, e->file[0] != '\0' ? e->file : "a file");

@@ -33,7 +33,8 @@ struct zone_parser {
     struct zone_records records;
     size_t n_skipped; /* See struct zone. */
     struct err first_skipped;
-    struct buf files; /* See note_file. */
+    struct buf filled_files, blank_files; /* See struct zone. */
+    struct buf files;                     /* See note_file. */
 };
 
 #define PARSE_ERROR(parser, ...) zone_error((parser)->e, (parser)->file_name, (parser)->line, __VA_ARGS__)
@@ -200,6 +201,14 @@ static int read_record(struct zone_parser *parser, const char *text)
 
 static int read_file(struct zone_parser *parser, const char *name, const char *text, size_t len);
 
+static bool is_blank(const char *text, size_t len)
+{
+    for (size_t i = 0; i < len; i++)
+        if (memchr(" \t\r\n", text[i], 4) == NULL)
+            return false;
+    return true;
+}
+
 /* Appends the path with its NUL, the length and the text. A file that does not exist has a NULL `text`. */
 static void note_file(struct buf *files, const char *path, const char *text, size_t len)
 {
@@ -338,11 +347,17 @@ static int read_lines(struct zone_parser *parser, struct zone_text *t)
 static int read_file(struct zone_parser *parser, const char *name, const char *text, size_t len)
 {
     struct zone_text t;
+    size_t n_records_before = parser->records.n;
     parser->file_name = zone_records_add_file(&parser->records, name);
     parser->n_bytes += len;
     zone_text_init(&t, text, len);
     int rc = read_lines(parser, &t);
     zone_text_fini(&t);
+
+    if (parser->records.n > n_records_before)
+        buf_append(&parser->filled_files, name, strlen(name) + 1);
+    else if (is_blank(text, len))
+        buf_append(&parser->blank_files, name, strlen(name) + 1);
     return rc;
 }
 
@@ -362,12 +377,36 @@ int zone_parse(const struct zone_source *source, const struct dns_name *apex, ui
         (*out)->n_skipped = parser.n_skipped;
         (*out)->first_skipped = parser.first_skipped;
         (*out)->default_ttl = default_ttl;
+        (*out)->filled_files = parser.filled_files;
+        (*out)->blank_files = parser.blank_files;
         (*out)->files = parser.files;
     } else {
+        buf_fini(&parser.filled_files);
+        buf_fini(&parser.blank_files);
         buf_fini(&parser.files);
     }
     zone_records_fini(&parser.records);
     return rc;
+}
+
+static bool has_path(const struct buf *paths, const char *path)
+{
+    for (size_t at = 0; at < paths->len; at += strlen((const char *)paths->data + at) + 1)
+        if (strcmp((const char *)paths->data + at, path) == 0)
+            return true;
+    return false;
+}
+
+const char *zone_find_emptied_file(const struct zone *current, const struct zone *next)
+{
+    const struct buf *blank = &next->blank_files;
+    for (size_t at = 0; at < blank->len;) {
+        const char *path = (const char *)blank->data + at;
+        if (has_path(&current->filled_files, path))
+            return path;
+        at += strlen(path) + 1;
+    }
+    return NULL;
 }
 
 /* Compares the files byte for byte, because sizes and modification times are unreliable, and a collision of a hash

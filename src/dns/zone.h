@@ -31,7 +31,9 @@ struct zone {
     size_t n_skipped;          /* Records whose owner is outside the zone. */
     struct err first_skipped;  /* Describes the first of them as "FILE:LINE: message". */
     uint32_t default_ttl;
-    struct buf files; /* Every read of the parser with its result, for zone_is_current. */
+    struct buf filled_files; /* The paths, each with its NUL, of the files that have given records. */
+    struct buf blank_files;  /* Likewise, of those that have only white space, and so not even a comment. */
+    struct buf files;        /* Every read of the parser with its result, for zone_is_current. */
 };
 
 #define ZONE_TEXT_MAX  (64u << 20) /* Bytes in all files of a zone. */
@@ -59,6 +61,8 @@ int zone_parse(const struct zone_source *source, const struct dns_name *apex, ui
  * times prove nothing. */
 bool zone_is_current(const struct zone *z, const struct zone_source *source, const struct dns_name *apex,
                      uint32_t default_ttl);
+/* Returns the path of a file that is blank in `next`, but has given records to `current`, or NULL. */
+const char *zone_find_emptied_file(const struct zone *current, const struct zone *next);
 bool zone_has_same_records(const struct zone *a, const struct zone *b); /* Either may be NULL. */
 void zone_free(struct zone *z);                                         /* Accepts NULL. */
 /* Returns the RRset with this lower-case owner and type, or NULL. The zone owns the result. */

@@ -343,6 +343,8 @@ void zone_free(struct zone *z)
     if (z == NULL)
         return;
     struct zone_store *s = CONTAINER_OF(z, struct zone_store, zone);
+    buf_fini(&z->filled_files);
+    buf_fini(&z->blank_files);
     buf_fini(&z->files);
     free(z->rrsets);
     free(s->rdata);

@@ -48,6 +48,14 @@ def test_failed_reload_alerts_until_the_file_is_corrected(lone_host, server):
     assert doctor(s) == []
 
 
+def test_an_emptied_zone_file_alerts(server):
+    s = server(config="[dns]\nzone_file = {directory}/zone\n", files={"zone": ZONE})
+    s.write("zone", "")
+    reload(s, "reload_failed")
+    reason = wait_until(lambda: alerts(s).get("configuration"))["reason"]
+    assert reason == f"{s.path('zone')} is empty, so the next start will drop its records"
+
+
 def test_missing_file_is_named(server):
     s = server(config="")
     s.write("rollcalld.conf", "[dns]\nzone_file = /missing.zone\n")

@@ -225,6 +225,22 @@ def reload_error(s):
     return reload_and_wait(s).communicate(timeout=TIMEOUT_S)[1]
 
 
+@pytest.mark.parametrize("name", ["zone", "included"])
+def test_an_emptied_zone_file_fails_the_reload(server, name):
+    files = {"zone": "$INCLUDE included\n$INCLUDE spare\n", "included": "a A 192.0.2.1\n", "spare": ""}
+    s = server(files=files, config="[dns]\nzone_file = {directory}/zone\n")
+    assert reload_error(s) == ""
+    for blank in "", "\ufeff \r\n\n":
+        s.write(name, blank)
+        assert f"{s.path(name)}: the zone file is empty; to delete all its records, leave a comment" in reload_error(s)
+        assert s.query_records(s.name("a")) == ["192.0.2.1"]
+
+    for text in "; no records\n", "":  # A file without records may become empty.
+        s.write(name, text)
+        assert reload_error(s) == "" and s.query_records(s.name("a")) == []
+    s.restart()
+
+
 def test_no_change_of_a_zone_is_missed(server):
     files = {"one/zone": "a A 192.0.2.1\n$INCLUDE sub/outer\n", "one/sub/outer": "$INCLUDE inner\n",
              "one/sub/inner": "b A 192.0.2.1\n", "two": "a A 192.0.2.5\n$INCLUDE sub/outer\n"}

@@ -139,6 +139,23 @@ static int load_all(const struct config *c, struct zones *n, struct err *e)
     return load_clusters(c, n, e);
 }
 
+/* A failed template or a full disk leaves an empty file, which is seldom meant to delete all its records. */
+static int refuse_emptied_files(const struct zones *current, const struct zones *next, struct err *e)
+{
+    for (size_t i = 0; i < current->n_domains; i++) {
+        for (size_t k = 0; k < next->n_domains; k++) {
+            if (current->zones[i] == NULL || next->zones[k] == NULL)
+                continue;
+            const char *path = zone_find_emptied_file(current->zones[i], next->zones[k]);
+            if (path != NULL)
+                return err_in_file(e, ERR_BLOCKED, path, 0,
+                                   "%.150s: the zone file is empty; to delete all its records, leave a comment in it",
+                                   path);
+        }
+    }
+    return 0;
+}
+
 static bool is_current(const struct zones *n, const struct config *c)
 {
     bool is_same = n != NULL && n->n_domains == c->dns.n_domains && n->n_clusters == c->n_clusters;
@@ -163,6 +180,8 @@ static void log_warnings(const struct zone *z, const char *path)
     if (zone_find(z, &z->apex, DNS_RRSIG) != NULL)
         log_event(LOG_LEVEL_WARN, "zone_served_unsigned", "file", path, "impact",
                   "responses have no signatures; remove the zone's DS record or trust anchor", NULL);
+    if (z->blank_files.len > 0)
+        log_event(LOG_LEVEL_WARN, "zone_file_empty", "file", (const char *)z->blank_files.data, NULL);
     if (z->n_skipped > 0)
         log_event(LOG_LEVEL_WARN, "zone_records_skipped", "records", LOG_NUM(z->n_skipped), "reason",
                   z->first_skipped.text, NULL);
@@ -173,6 +192,8 @@ int zones_load(const struct config *c, struct zones *current, struct zones **out
     struct zones *n = is_current(current, c) ? current : xcalloc(1, sizeof(*n));
     n->refs++;
     int rc = n != current ? load_all(c, n, e) : 0;
+    if (rc == 0 && current != NULL && n != current)
+        rc = refuse_emptied_files(current, n, e);
     for (size_t i = 0; i < n->n_domains; i++)
         log_warnings(n->zones[i], c->dns.zone_files[i]);
     if (rc == 0)

@@ -19,7 +19,8 @@ struct zones {
 };
 
 /* Reads the zone files. If `current`, which may be NULL, has the same contents, it is shared and nothing is parsed.
- * On failure, `e` has the first error as "FILE:LINE: ...". */
+ * On failure, `e` has the first error as "FILE:LINE: ...". Returns ERR_BLOCKED if a file that has records in `current`
+ * has become empty. */
 int zones_load(const struct config *c, struct zones *current, struct zones **out, struct err *e) MUST_CHECK;
 void zones_unref(struct zones *n); /* Accepts NULL. */
 
