@@ -6,6 +6,9 @@
  * So are those of an agent that is connected, because it knows better. Overrides, host drains, tokens and shared
  * settings follow the same rules.
  *
+ * Static instances are only listed too. A copy would be permanent, and would outlive the file or key that defined it,
+ * and the address of a lost server.
+ *
  * An instance that registers between the comparison and the restore is overwritten with the backup's spec until it
  * registers again. */
 #include <stdlib.h>
@@ -28,7 +31,7 @@ enum { KEY_DRY_RUN = 1, KEY_DEREGISTERED, KEY_FORCE };
 const struct arg_row restore_options[] = {
     {KEY_DRY_RUN, 'n', "dry-run", NULL, "show what would be restored without changing anything"},
     {KEY_DEREGISTERED, 0, "deregistered", NULL,
-     "also restore instances that were deregistered or expired after the backup"},
+     "also restore deregistered and expired instances, and those of the server's files"},
     {KEY_FORCE, 0, "force", NULL, "accept shared settings that let clients without a token write"},
     {0, 0, NULL, NULL, NULL},
 };
@@ -38,6 +41,7 @@ struct restore {
     struct service_file_item **sorted; /* the file's items, sorted by service_file_compare */
     size_t n_present;
     struct service_file skipped; /* deregistered instances that will not be restored */
+    struct service_file skipped_static;
     size_t n_overrides_present;
     struct override_list skipped_overrides; /* reset after the backup */
     struct private_restore private;
@@ -87,12 +91,14 @@ static bool is_of_listed_agent(const struct service_file_item *item, const struc
 }
 
 /* Keeps only the items to restore in the registrar's file. Frees those already registered, which have line number 0.
- * Those that were deregistered move to `skipped`, unless --deregistered is given. */
+ * Those that were deregistered move to `skipped`, and static ones to `skipped_static`, unless --deregistered is
+ * given. */
 static void select_items(struct restore *r)
 {
     struct service_file *file = &r->registrar.file;
     service_file_drop_marked(file);
     r->skipped.items = xcalloc(file->n, sizeof(*file->items));
+    r->skipped_static.items = xcalloc(file->n, sizeof(*file->items));
     if (r->includes_deregistered)
         return;
 
@@ -103,6 +109,8 @@ static void select_items(struct restore *r)
     for (size_t i = 0; i < file->n; i++)
         if (r->is_same_registry || is_of_listed_agent(&file->items[i], &hosts))
             r->skipped.items[r->skipped.n++] = file->items[i];
+        else if (file->items[i].is_static)
+            r->skipped_static.items[r->skipped_static.n++] = file->items[i];
         else
             file->items[n_selected++] = file->items[i];
     file->n = n_selected;
@@ -210,13 +218,13 @@ static void write_overrides_text(const struct restore *r, struct buf *out)
         buf_printf(out, "  and %zu more; --json lists all\n", skipped->n - LISTED_MAX);
 }
 
-static void write_skipped_json(const struct restore *r, struct buf *out)
+static void write_skipped_json(const struct service_file *skipped, const char *event, struct buf *out)
 {
-    for (size_t i = 0; i < r->skipped.n; i++) {
+    for (size_t i = 0; i < skipped->n; i++) {
         struct json j = json_line(out);
-        json_text(&j, "event", "deregistered");
-        json_text(&j, "service", r->skipped.items[i].service);
-        json_text(&j, "id", r->skipped.items[i].spec->id);
+        json_text(&j, "event", event);
+        json_text(&j, "service", skipped->items[i].service);
+        json_text(&j, "id", skipped->items[i].spec->id);
         json_line_end(&j);
     }
 }
@@ -226,7 +234,8 @@ static void write_json(const struct restore *r, struct buf *out)
 {
     const struct registrar *g = &r->registrar;
     buf_append(out, r->private.report.data, r->private.report.len);
-    write_skipped_json(r, out);
+    write_skipped_json(&r->skipped, "deregistered", out);
+    write_skipped_json(&r->skipped_static, "static", out);
     write_skipped_overrides_json(&r->skipped_overrides, out);
 
     struct json j = json_line(out);
@@ -240,6 +249,7 @@ static void write_json(const struct restore *r, struct buf *out)
     json_int(&j, "registered", (int64_t)(r->is_dry_run ? g->file.n : g->n_registered));
     json_int(&j, "leased", (int64_t)g->n_leased);
     json_int(&j, "deregistered", (int64_t)r->skipped.n);
+    json_int(&j, "static", (int64_t)r->skipped_static.n);
     json_int(&j, "overrides_present", (int64_t)r->n_overrides_present);
     json_int(&j, "overrides_restored", (int64_t)count_restored_overrides(r));
     json_int(&j, "overrides_reset", (int64_t)r->skipped_overrides.n);
@@ -247,12 +257,12 @@ static void write_json(const struct restore *r, struct buf *out)
     json_line_end(&j);
 }
 
-static void write_skipped(const struct restore *r, struct buf *out)
+static void write_skipped(const struct service_file *skipped, const char *reason, struct buf *out)
 {
-    const struct service_file *skipped = &r->skipped;
-    buf_printf(out,
-               "skipped %zu instance%s deregistered or expired after the backup (use --deregistered to restore):\n",
-               skipped->n, skipped->n == 1 ? "" : "s");
+    if (skipped->n == 0)
+        return;
+    buf_printf(out, "skipped %zu instance%s %s (use --deregistered to restore):\n", skipped->n,
+               skipped->n == 1 ? "" : "s", reason);
     for (size_t i = 0; i < skipped->n && i < LISTED_MAX; i++)
         buf_printf(out, "  %s %s\n", skipped->items[i].service, skipped->items[i].spec->id);
     if (skipped->n > LISTED_MAX)
@@ -269,13 +279,13 @@ static void write_text(const struct restore *r, struct buf *out)
         buf_puts(out, "it is stale: its server had lost etcd, so its data may be older than that\n");
     buf_printf(out, "%zu instance%s already registered\n", r->n_present, r->n_present == 1 ? " is" : "s are");
     const char *verb = r->is_dry_run ? "would register" : "registered";
-    bool has_skipped_all = g->file.n == 0 && r->skipped.n > 0;
+    bool has_skipped_all = g->file.n == 0 && r->skipped.n + r->skipped_static.n > 0;
     if (!has_skipped_all)
         buf_printf(out, "%s %zu instance%s\n", verb, n, n == 1 ? "" : "s");
     if (g->n_leased > 0)
         buf_printf(out, "%zu of these instances will expire unless their leases are renewed\n", g->n_leased);
-    if (r->skipped.n > 0)
-        write_skipped(r, out);
+    write_skipped(&r->skipped, "deregistered or expired after the backup", out);
+    write_skipped(&r->skipped_static, "that only the old server's service files or etcd imports defined", out);
     write_overrides_text(r, out);
     buf_append(out, r->private.report.data, r->private.report.len);
 }
@@ -358,6 +368,7 @@ int cli_cmd_restore(struct cli *cli, struct args *a)
     free(r.sorted);
     free(r.skipped_overrides.items);
     service_file_fini(&r.skipped);
+    service_file_fini(&r.skipped_static);
     registrar_fini(&r.registrar);
     return status;
 }

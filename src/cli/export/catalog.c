@@ -263,6 +263,7 @@ int catalog_parse(const struct reply *map, bool resolves_hosts, unsigned ordinal
     out->state = state_of(reply_field_text(map, "state", ""));
     out->ordinal = ordinal;
     out->is_stopping = reply_field_is_true(map, "stopping");
+    out->is_static = reply_field_text(map, "file", NULL) != NULL;
     out->is_served = reply_field_is_true(map, "served");
     int64_t srv_weight = reply_field_number(map, "srv_weight", 0);
     out->srv_weight = srv_weight > 0 && srv_weight <= UINT16_MAX ? (uint16_t)srv_weight : out->spec->weight;

@@ -21,6 +21,7 @@ struct catalog_instance {
     enum instance_state state;
     bool is_served;     /* the service's name has chosen it */
     bool is_stopping;   /* drained only by its own client, until it is registered again */
+    bool is_static;     /* A server's service file or etcd import defines it. */
     bool is_name_taken; /* A host has the name ID.SERVICE. */
     uint16_t srv_weight;
     const char *stated_id; /* NULL unless the name of that ID has the instance. Points into `spec`, as does the next. */

@@ -161,6 +161,8 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
 
     if (i->state == STATE_DRAINING && !i->is_stopping)
         buf_puts(f->out, ", \"draining\": true");
+    if (i->is_static && f->options->backup != NULL)
+        buf_puts(f->out, ", \"static\": true");
     buf_putc(f->out, '}');
 }
 

@@ -438,6 +438,7 @@ static const struct field service_rows[] = {
     {"port", FIELD_NUMBER, .arg = offsetof(struct definition, port)},
     {"lease", FIELD_DURATION, .arg = offsetof(struct definition, lease)},
     {"draining", FIELD_FLAG, .arg = offsetof(struct definition, draining)},
+    {"static", FIELD_FLAG, .arg = offsetof(struct definition, is_static)},
     {"id", FIELD_STRING, store_single, .arg = ATTRIBUTE_ID},
     {"check", FIELD_ANY, store_first_check, .arg = ATTRIBUTE_CHECK, .is_block = true},
     {"weights", FIELD_OBJECT, .members = &weights, .is_block = true, .hint = "{\"passing\": NUMBER}"},

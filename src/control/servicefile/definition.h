@@ -35,7 +35,7 @@ struct definition_item {
 
 /* A zeroed struct is an empty definition. */
 struct definition {
-    struct field_value name, address, port, lease, draining, warning_weight;
+    struct field_value name, address, port, lease, draining, is_static, warning_weight;
     const struct definition_item *default_port; /* the named port that Consul's "default" marks, or NULL */
     struct definition_item *first[N_REGISTER_OPTIONS], *last[N_REGISTER_OPTIONS]; /* a list for each attribute */
     size_t n_items;

@@ -201,6 +201,7 @@ static int add_instance(struct service_reader *r, const struct json_pos *p, cons
     r->file->n++;
     item->line = json_pos_line(&r->decoder.text, p);
     item->is_draining = def->draining.text != NULL && r->options->allows_leases;
+    item->is_static = def->is_static.text != NULL;
     memcpy(item->service, service, strlen(service) + 1);
     if (!r->options->allows_leases)
         warn_static(r, def, item->spec);

@@ -43,7 +43,9 @@ describe_backup() {
         (select(.backup.stale) | "It is stale: its server had lost etcd, so its data may be older than that."),
         ([(.overrides[]?.host // empty | "host \(.)"), (.services[] | select(.draining) | "\(.name) \(.id)")]
             | section("It has these drains, which may have ended since:")),
-        ([.services[] | select(.lease == null and .checks == null) | "\(.name) \(.id) at \(.address)"]
+        ([.services[] | select(.static) | "\(.name) \(.id)"]
+            | section("These instances are not restored, because only a service file or an etcd import defines them:")),
+        ([.services[] | select((.lease or .checks or .static) | not) | "\(.name) \(.id) at \(.address)"]
             | section("It has these permanent instances without a check, which may be gone:"))' "$tmp/backup.json" >&2
     say "warning: tokens that were revoked since are valid again, and hosts invited since need new invitations."
 }
@@ -96,7 +98,7 @@ begin_rebuild() {
 # Status 1 means that single records were rejected.
 load_backup() {
     local status=0
-    as_own_admin restore --deregistered "$restoring" >/dev/null || status=$?
+    as_own_admin restore "$restoring" >/dev/null || status=$?
     [ $status -le 1 ] || fail "cannot restore the backup; repeat the command"
     [ $status -eq 0 ] || : >"$tmp/incomplete"
 }

@@ -75,6 +75,30 @@ def test_restore_skips_deregistered_instances(server):
     assert sorted(s.query_records("all.user-service.service.local", "A")) == ["10.0.0.4", "10.0.0.9"]
 
 
+def test_restore_skips_the_instances_of_the_old_servers_files(server):
+    def start(address):
+        definition = {"service": {"name": "web", "id": f"on-{address}", "port": 80}}
+        return server(files={"services.d/web.json": json.dumps(definition)},
+                      options={"registry.services_dir": "{directory}/services.d",
+                               "registry.services_address": f"10.0.0.{address}"})
+
+    old, new = start(1), start(2)
+    old.call("REGISTER", "db", "10.0.0.7", 5432, "TTL", 0, "SOURCE", "file db.json")
+    path = backup(old)
+    assert restore(new, path).endswith(
+        "registered 1 instance\nskipped 1 instance that only the old server's service files or etcd imports defined "
+        "(use --deregistered to restore):\n  web on-1\n")
+    assert new.query_records(new.name("all", "web")) == ["10.0.0.2"]
+    assert new.query_records(new.name("db")) == ["10.0.0.7"]
+    skipped, totals = map(json.loads, restore(new, "--json", path).splitlines())
+    assert skipped == {"event": "static", "service": "web", "id": "on-1"} and totals["static"] == 1
+
+    restore(new, "--deregistered", path)
+    third = server()
+    restore(third, backup(new))
+    assert third.query_records(third.name("all", "web")) == ["10.0.0.1"], "the copy is an ordinary instance"
+
+
 def test_json(server):
     s = server()
     fill(s)
@@ -85,6 +109,7 @@ def test_json(server):
     assert {**last, "file": 0, "time": 0} == {"event": "restored", "file": 0, "time": 0, "registry": "same",
                                               "present": 3,
                                               "registered": 0, "leased": 0, "deregistered": 1, "refused": 0,
+                                              "static": 0,
                                               "overrides_present": 0, "overrides_restored": 0, "overrides_reset": 0}
     written = json.loads(s.cli("backup", "--json", s.path("other.json")).stdout)
     assert written == {"event": "written", "file": s.path("other.json"), "services": 2, "instances": 3}

@@ -328,3 +328,15 @@ def test_doctor_names_missing_backups(boot):
     assert not warns(), "the timer is new"
     a.run(f"rm {link}")
     assert not warns()
+
+
+@pytest.mark.costly
+def test_a_rebuild_from_a_standalone_servers_backup_omits_its_service_files(boot):
+    [a] = boot("a")
+    a.path("/etc/rollcall/services.d/web.json").write_text('{"services": {"web": ["10.0.0.8:80"]}}')
+    a.run("systemctl start rollcalld; rollcall register db 10.0.0.9 80 --ttl 0")
+    backup = a.run("rollcall backup -").stdout
+
+    a = reinstall(boot, a, backup, None)
+    assert "etcd import defines them:\n  web 10-0-0-8-80\n" in a.run(f"{RESTORE} --force --yes").stderr
+    assert a.resolve(a, "db") == ["10.0.0.9"] and a.resolve(a, "web") == []

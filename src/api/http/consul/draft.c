@@ -81,6 +81,8 @@ static int reject_file_members(struct consul_draft *d)
     const struct definition *def = &d->definition;
     if (def->lease.ms != 0 || def->draining.text != NULL)
         return err_set(&d->error, ERR_BADARG, "Lease and Draining are not supported; use a TTL check or maintenance");
+    if (def->is_static.text != NULL)
+        return err_set(&d->error, ERR_BADARG, "Static is only for backups; remove it from the service");
     if (def->first[ATTRIBUTE_NODE] != NULL || def->first[ATTRIBUTE_CLIENT] != NULL)
         return err_set(&d->error, ERR_BADARG, "The server sets Node and Client; remove them from the service");
     if (def->first[ATTRIBUTE_HOST_NAME] != NULL || def->first[ATTRIBUTE_HOST_ADDRESS] != NULL)

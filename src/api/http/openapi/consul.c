@@ -5,7 +5,7 @@
 #include "control/servicefile/definition.h"
 
 /* Fields that only a service file may set. */
-#define FILE_SERVICE_FIELDS "lease draining node client host_name host_address connect"
+#define FILE_SERVICE_FIELDS "lease draining static node client host_name host_address connect"
 #define FILE_CHECK_FIELDS   "args script_args script h2ping"
 
 static const struct api_member service_definition[] = {
