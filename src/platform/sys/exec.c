@@ -31,6 +31,7 @@
 #include "base/list.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/text/ascii.h"
 #include "base/xalloc.h"
 #include "platform/sys/exec_child.h"
 
@@ -44,7 +45,6 @@
 #define STUCK_S     5.0 /* Even under load, a killed program exits sooner unless it is blocked in the kernel. */
 #define OUTPUT_MAX  (1024 * 1024)
 #define CAPTURE_MAX 2048 /* bytes of output that are saved */
-#define SHOWN_MAX   256  /* bytes of the first output line that program_describe shows */
 #define READ_SIZE   4096
 #define REAP_MS     200 /* time to wait at shutdown for a killed program to exit */
 
@@ -72,14 +72,21 @@ struct program_runner {
     program_done_fn *done;
 };
 
-char *program_describe(const struct program_result *r, char *out, size_t cap)
+char *program_first_line(const struct program_result *r, char out[PROGRAM_LINE_SIZE])
 {
     const char *first = r->output + strspn(r->output, " \t\r\n");
-    size_t len = strcspn(first, "\r\n");
-    snprintf(out, cap, "%s%s%.*s", r->summary, len > 0 ? ": " : "", (int)MIN(len, SHOWN_MAX), first);
+    snprintf(out, PROGRAM_LINE_SIZE, "%.*s", (int)strcspn(first, "\r\n"), first);
     for (char *c = out; *c != '\0'; c++)
         if ((unsigned char)*c < ' ' || *c == 0x7f)
             *c = '?';
+    return out;
+}
+
+char *program_describe(const struct program_result *r, char *out, size_t cap)
+{
+    char line[PROGRAM_LINE_SIZE];
+    program_first_line(r, line);
+    snprintf(out, cap, "%s%s%s", r->summary, line[0] != '\0' ? ": " : "", line);
     return out;
 }
 
@@ -126,7 +133,12 @@ static void report_result(struct child_process *j, int status, const char *summa
         list_push(&r->dying, &j->link);
     else
         job_free(j);
-    r->done(arg, number, &(struct program_result){.status = status, .summary = summary, .output = output});
+    const char *reason = ascii_after_prefix(output, CHILD_FAILURE_MARK);
+    const struct program_result result = {.status = status,
+                                          .summary = summary,
+                                          .output = reason != NULL ? reason : output,
+                                          .has_failed_setup = reason != NULL};
+    r->done(arg, number, &result);
 }
 
 /* Kills the program and reports the result immediately. on_child_exit reaps it later. */

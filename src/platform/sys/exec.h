@@ -14,12 +14,17 @@ struct program_runner;
 #define PROGRAM_TIMED_OUT (-3)
 
 struct program_result {
-    int status;          /* exit status, or one of the values above */
-    const char *summary; /* how the program ended, such as "exit 1" or "timeout after 10s" */
-    const char *output;  /* the start of the program's output, not sanitized */
+    int status;            /* exit status, or one of the values above */
+    const char *summary;   /* how the program ended, such as "exit 1" or "timeout after 10s" */
+    const char *output;    /* the start of the program's output, not sanitized */
+    bool has_failed_setup; /* The program has not run, and `output` is rollcall's own reason for that. */
 };
 
-/* Formats the summary and the first line of output, with control characters replaced by '?'. Returns `out`. */
+#define PROGRAM_LINE_SIZE 257
+
+/* Copies the start of the first line of output, with control characters replaced by '?'. Returns `out`. */
+char *program_first_line(const struct program_result *r, char out[PROGRAM_LINE_SIZE]);
+/* Formats the summary and that line. Returns `out`. */
 char *program_describe(const struct program_result *r, char *out, size_t cap);
 
 /* Called from the event loop once per started program. `r` is valid only during the call. The callback may start other

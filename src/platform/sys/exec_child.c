@@ -44,7 +44,7 @@ static _Noreturn void fail(const char *what, const char *object)
 #else
     const char *reason = strerror(errno); /* only a table lookup, because the server stays in the C locale */
 #endif
-    write_stderr("cannot ");
+    write_stderr(CHILD_FAILURE_MARK "cannot ");
     write_stderr(what);
     write_stderr(object);
     write_stderr(": ");

@@ -13,7 +13,10 @@ import pytest
 import hosts
 from agent_process import server_list
 from agent_site import catch_up, outputs, put, wait_states
+from certificates import write_secret
+from http_client import http_request
 from listing import listed
+from waiting import wait_until
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 NOBODY = pwd.getpwnam("nobody")
@@ -48,6 +51,33 @@ def test_the_exit_status_decides_even_in_the_servers_directory(server, start_age
     for code, state in ("1", "warning"), ("2", "critical"), ("0", "passing"):
         put(public, "status", code)
         wait_states(s, "web", state)
+
+
+@pytest.mark.invariant
+@pytest.mark.parametrize("runner", ["agent", "server"])
+def test_only_writers_see_what_a_script_prints(server, start_agent, files, tmp_path, runner):
+    command = "echo cannot connect to postgres://app:hunter2@db; exit 2"
+    tokens = {"admin": "a" * 32, "read=*": "b" * 32, "write=web": "c" * 32}
+    paths = {rights: write_secret(tmp_path / token, token) for rights, token in tokens.items()}
+    lines = "".join(f"{token[0]} {token} {rights}\n" for rights, token in tokens.items())
+    s = server(config="[script db]\ncommand = /bin/sh {directory}/db.sh\n", files={"db.sh": command},
+               options={"access.tokens": write_secret(tmp_path / "tokens", lines)})
+    if runner == "agent":
+        put(files, "web.json", script(command))
+        start_agent(s, "--token-file", paths["admin"])
+    else:
+        s.cli("--token-file", paths["admin"], "register", "web", "127.0.0.2:80", "--check", "script:db interval=100ms")
+
+    def shown_to(rights):
+        commands = [("ls", "--json", "web"), ("explain", "web"), ("events",), ("alerts",)]
+        routes = ["/v1/health/service/web", "/v1/services/web"]
+        return ([s.cli("--token-file", paths[rights], *words, check=False).stdout for words in commands] +
+                [http_request(s, "GET", route, None, tokens[rights])[2] for route in routes])
+
+    full = "exit 2: cannot connect to postgres://app:hunter2@db"
+    wait_until(lambda: "exit 2" in shown_to("read=*")[0])
+    assert "hunter2" not in str(shown_to("read=*"))
+    assert [full in text for text in shown_to("write=web")] == [True, False, False, False, True, True]
 
 
 @pytest.mark.invariant

@@ -20,7 +20,7 @@ struct script_runner {
     void *arg;
 };
 
-/* Maps a script's exit status to a result. Whatever the script prints is part of the summary, and decides nothing. */
+/* Maps a script's exit status to a result. Whatever the script prints decides nothing. */
 static struct probe_result result_of(int exit_status, const char *summary)
 {
     switch (exit_status) {
@@ -41,8 +41,12 @@ static struct probe_result result_of(int exit_status, const char *summary)
 static void on_end(void *arg, uint64_t number, const struct program_result *end)
 {
     struct script_runner *r = arg;
-    char summary[CHECK_OUTPUT_MAX];
-    const struct probe_result result = result_of(end->status, program_describe(end, summary, sizeof(summary)));
+    char text[CHECK_OUTPUT_MAX];
+    struct probe_result result = result_of(end->status, end->summary);
+    if (end->has_failed_setup)
+        result.summary = program_describe(end, text, sizeof(text));
+    else /* A script's error message may quote a connection string. */
+        result.detail = program_first_line(end, text);
     r->done(r->arg, number, &result);
 }
 
