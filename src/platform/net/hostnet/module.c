@@ -4,26 +4,30 @@
  *
  * - If a read fails, the previous state stays in use and the read is repeated.
  * - If the kernel sends no events (gVisor), the network is read periodically.
- * - If netlink is refused altogether, the server does not start: it would take 127.0.0.1 for the host's address. */
+ * - The server does not start without a first read, because it would take 127.0.0.1 for the host's address. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "platform/net/hostnet/module.h"
 
 #include <errno.h>
 #include <limits.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "base/io/clock.h"
 #include "base/io/file.h"
 #include "base/io/timer.h"
 #include "base/log.h"
 #include "model/spec/address.h"
 #include "platform/net/hostnet/kernel.h"
 
-#define SETTLE_S    0.1  /* from the first event of a burst to the read */
-#define POLL_S      2.0  /* between reads without events, and after a failure */
-#define LOG_QUIET_S 10.0 /* between log messages about changed addresses */
+#define SETTLE_S            0.1   /* from the first event of a burst to the read */
+#define POLL_S              2.0   /* between reads without events, and after a failure */
+#define FIRST_READ_MS       10000 /* for which a starting server repeats a read that changes of the network interrupt */
+#define FIRST_READ_PAUSE_MS 10
+#define LOG_QUIET_S         10.0 /* between log messages about changed addresses */
 
 /* Makes the next read happen in `delay_s` seconds, unless one is due earlier. */
 static void schedule_read(struct hostnet_monitor *m, double delay_s)
@@ -44,21 +48,40 @@ static void handle_failure(struct hostnet_monitor *m, int rc)
     schedule_read(m, POLL_S);
 }
 
-/* Replaces m->current with the present state, or leaves it unchanged and schedules another attempt. */
-static void refresh(struct hostnet_monitor *m)
+/* Replaces m->current with the present state, or leaves it unchanged and schedules another attempt. Returns the result
+ * of hostnet_read_netlink. */
+static int refresh(struct hostnet_monitor *m)
 {
     struct hostnet next = {.peer = m->deps.peer};
     int rc = hostnet_read_netlink(&next);
     if (rc != 0) {
         handle_failure(m, rc);
         hostnet_fini(&next);
-        return;
+        return rc;
     }
     hostnet_fini(&m->current);
     m->current = next;
     m->is_failing = false;
     if (!ev_is_active(&m->events))
         schedule_read(m, POLL_S);
+    return 0;
+}
+
+/* At boot, a container engine may be creating many interfaces. */
+static int read_first(struct hostnet_monitor *m, struct err *e)
+{
+    uint64_t deadline_ms = clock_mono_ms() + FIRST_READ_MS;
+    int rc = refresh(m);
+    while (rc == ERR_MORE && clock_mono_ms() < deadline_ms) {
+        (void)poll(NULL, 0, FIRST_READ_PAUSE_MS);
+        rc = refresh(m);
+    }
+
+    if (rc == ERR_MORE)
+        return err_set(e, ERR_IO, "cannot read this host's network, because its interfaces or addresses keep changing");
+    if (rc != 0)
+        return err_set(e, ERR_IO, "cannot read this host's network; allow the address family AF_NETLINK");
+    return 0;
 }
 
 /* Chooses the default address again. Returns true for a change. */
@@ -183,9 +206,9 @@ int hostnet_module_start(struct hostnet_monitor *m, const struct hostnet_module_
     ev_init(&m->timer, on_timer);
     m->timer.data = m;
     subscribe(m); /* before the first read, so that no change is missed */
-    refresh(m);
-    if (m->is_failing && !ev_is_active(&m->events))
-        return err_set(e, ERR_IO, "cannot read this host's network; allow the address family AF_NETLINK");
+    int rc = read_first(m, e);
+    if (rc != 0)
+        return rc;
     if (deps->has_state_dir)
         load_kept_address(m);
     (void)choose_address(m);

@@ -403,6 +403,18 @@ def test_a_change_is_found_after_the_kernel_has_dropped_its_events(host, start):
     wait_for(s, "db", LAN)
 
 
+def test_a_start_among_changes_of_the_network_waits_for_a_complete_read(host, start):
+    """A change interrupts a dump that takes several datagrams."""
+    host.ip(*DHCP, *(f"address add {ipaddress.ip_address('10.0.0.0') + i}/32 dev docker0" for i in range(3000)))
+    changes = "address add 10.9.9.9/32 dev lo\naddress delete 10.9.9.9/32 dev lo"
+    command = [*host.wrapper, "timeout", "3", "sh", "-c", 'yes "$0" | ip -batch -', changes]
+    with subprocess.Popen(command) as changing:
+        s = start()
+        while changing.poll() is None:
+            assert addresses(s.restart(), "db") == [LAN]
+    assert all(f"address={LAN} " in line for line in s.wait_log("event=default_address "))
+
+
 def test_without_netlink_the_server_does_not_start(host):
     done = subprocess.run([*host.wrapper, *WITHOUT_NETLINK, "socket", os.environ["ROLLCALLD"], "--dev"],
                           capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
