@@ -6,6 +6,7 @@
 
 #include "base/text/cstr.h"
 #include "model/spec/address.h"
+#include "platform/config/ini.h"
 #include "platform/config/option.h"
 
 #define SERVICES_DEFAULT "/etc/rollcall/services.d"
@@ -21,7 +22,18 @@ static const struct option file_rows[] = {
     {"agent", "routable_only", &option_yesno, .offset = AT(routable_only)},
     {"agent", "script_user", &option_text, .offset = AT(script_user), .max = LOGIN_NAME_MAX},
 };
-static const struct config_section section = {"agent", OPTIONS(file_rows), .size = sizeof(struct agent_options)};
+
+/* Only notes where the fault is, because --services may replace the value. */
+static int note_empty_services(const struct ini_section *s, struct config *c, struct err *e)
+{
+    struct agent_options *o = s->values;
+    if (cstr_is_empty(o->services))
+        ini_error(s, "services", &o->empty_services, "expected a directory; remove the line to use " SERVICES_DEFAULT);
+    return 0;
+}
+
+static const struct config_section section = {"agent", OPTIONS(file_rows), .size = sizeof(struct agent_options),
+                                              .finish = note_empty_services};
 
 enum {
     OPT_SERVICES = 1,
@@ -114,8 +126,10 @@ static int validate(const struct cli *cli, struct agent_options *o)
 {
     struct address address;
     struct err e;
-    if (cstr_is_empty(o->services))
-        return cli_usage(cli, "the directory of service files is an empty string");
+    if (o->services == NULL)
+        return cli_fail(CLI_USAGE, "%s", o->empty_services.text);
+    if (o->services[0] == '\0')
+        return cli_usage(cli, "--services: expected a directory");
     o->has_named_services = strcmp(o->services, SERVICES_DEFAULT) != 0;
     if (o->address != NULL && address_parse(o->address, &address, &e) != 0)
         return cli_usage(cli, "--address: %s", e.text);

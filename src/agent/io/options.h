@@ -14,6 +14,7 @@ struct agent_options { /* The strings point into argv or belong to the struct cl
     bool routable_only;      /* Off by default, because the containers of a single host need their bridge addresses. */
     bool has_named_services; /* `services` is not the default. */
     bool has_no_engine, is_dry_run;
+    struct err empty_services; /* the error to print if `services` is NULL */
 };
 
 /* Parses the arguments that follow the program's name, and reads client.conf into `cli`, which cli_init has prepared.

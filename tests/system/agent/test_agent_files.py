@@ -318,6 +318,16 @@ def test_invalid_options(tmp_path, args, message):
     assert done.returncode == 2 and message in done.stderr
 
 
+def test_an_empty_directory_in_client_conf_is_located(tmp_path):
+    conf = tmp_path / "client.conf"
+    conf.write_text(f"[client]\nserver = unix:{tmp_path}/none\n[agent]\nservices =\naddress = 192.0.2.9\n")
+    env = {"ROLLCALL_CONFIG": str(conf)}
+    done = subprocess.run([os.environ["ROLLCALL"], "agent", "--dry-run", "--engine", "none"], capture_output=True,
+                          text=True, timeout=TIMEOUT_S, env={**os.environ, **env})
+    assert done.returncode == 2 and f"{conf}:4: [agent] services: expected a directory" in done.stderr, done
+    assert dry_run(None, tmp_path, env=env).returncode == 0, "--services replaces the value"
+
+
 def test_the_service_manager_is_notified_without_a_server(start_agent, tmp_path):
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         name = f"rollcall-agent-test-{os.getpid()}"
