@@ -48,7 +48,8 @@ is_signed_by() { openssl verify -CAfile "$1" "$2" >/dev/null 2>&1; }
 
 need_ca_key() {
     local advice="Copy it here from the SERVER that has it:
-    ssh SERVER sudo cat $ca_key | sudo install -m 600 /dev/stdin $ca_key
+    sudo install -m 600 /dev/null $ca_key
+    ssh SERVER sudo cat $ca_key | sudo tee $ca_key >/dev/null
 If it is lost, replace the CA; see \"ca\" in rollcall-cluster(8)"
     [ -e "$ca_key" ] || fail "this host does not have the CA key. $advice"
     is_signed_by "$state/ca.pem" "$ca_key" || fail "$ca_key is not the key of this cluster's CA. $advice"

@@ -113,7 +113,8 @@ fail_to_replace_self() { # NEW_ADDRESS PROBLEM
     [ -n "$other" ] || fail "$2. As the only server, it moves with: sudo rollcall cluster init $name=$1"
     say "$program: $2. Take these steps:"
     [ ! -e "$ca_key" ] || say "  Here, to give another server the CA key:
-    sudo cat $ca_key | ssh $other sudo install -m 600 /dev/stdin $ca_key"
+    ssh $other sudo install -m 600 /dev/null $ca_key
+    sudo cat $ca_key | ssh $other sudo tee $ca_key >/dev/null"
     say "  On a server that has the CA key:
     sudo rollcall cluster replace $name=$1 | ssh $1 sudo rollcall cluster join"
     exit 1

@@ -12,6 +12,7 @@ import urllib.request
 
 import pytest
 
+from certificates import write_secret
 from http_client import http_request, metrics
 from source_tree import source_path
 from tools import Tool
@@ -133,6 +134,24 @@ scrape_configs:
         found = wait_until(lambda: query('rollcall_instances{state="passing"}'))
     assert found[0]["metric"]["id"] == "self" and found[0]["metric"]["service"] == "rollcall"
     assert found[0]["value"][1] == "1"
+
+
+@pytest.mark.extended
+def test_prometheus_presents_a_token_with_the_guides_settings(server, tmp_path):
+    s = server(options={"registry.password_file": write_secret(tmp_path / "token", "a" * 32)})
+    s.cli("--token-file", tmp_path / "token", "register", "rollcall", s.http)
+    assert http_request(s, "GET", "/v1/prometheus")[0] == 403
+    with open(source_path("docs/operations.md"), encoding="utf-8") as guide:
+        [authorization] = re.findall("`(authorization: .*?)`", guide.read().replace("FILE", str(tmp_path / "token")))
+    config = f"""
+scrape_configs:
+  - job_name: registered
+    scrape_interval: 1s
+    {authorization}
+    http_sd_configs: [{{url: "http://{s.http}/v1/prometheus", refresh_interval: 200ms, {authorization}}}]
+"""
+    with run_prometheus(tmp_path, config) as query:
+        wait_until(lambda: query("rollcall_instances"))
 
 
 @pytest.mark.extended
