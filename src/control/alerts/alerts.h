@@ -78,6 +78,7 @@ struct alert {
     uint64_t notified, due;
     /* Bitmasks of notifiers: those whose in-flight message includes the alert, and those where it shows as active. */
     uint64_t sent, sent_active;
+    uint64_t suspected;  /* bitmask of the notifiers that have not taken even a message with only this alert */
     uint64_t deferred;   /* bitmask of the notifiers with a mail recipient that has missed the alert */
     uint32_t *missed_by; /* for each of those, a mask of the recipients; owned, and may be NULL */
     char *held_reason;   /* see alert_held_reason; owned, and may be NULL */

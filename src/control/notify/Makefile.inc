@@ -16,6 +16,7 @@ libnotify_a_SOURCES = \
 	src/control/notify/private.h \
 	src/control/notify/senders.c \
 	src/control/notify/senders.h \
+	src/control/notify/shortening.c \
 	src/control/notify/silence.c \
 	src/control/notify/state.c \
 	src/control/notify/text.c \

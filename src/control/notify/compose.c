@@ -140,17 +140,14 @@ static void order_alerts(const struct notify *n, struct alert **alerts, size_t n
     fair_fini(&queue);
 }
 
-/* Lists the alerts in the message as they are now, at most NOTIFY_LISTED except for Alertmanager, and sends it. */
-static void send_listed(struct notify *n, const struct notify_receiver *to, struct alert *const *all, size_t n_all,
-                        struct notify_message *m)
+/* Lists the first form->n_listed alerts in the message as they are now, and sends it. */
+static void send_listed(struct notify *n, const struct notify_receiver *to, struct alert *const *all,
+                        const struct shortening *form, struct notify_message *m)
 {
-    size_t n_listed = n_all;
-    if (!is_alertmanager(to->config))
-        n_listed = MIN(n_all, NOTIFY_LISTED);
+    size_t n_listed = form->n_listed;
     struct alert_event *listed = xcalloc(n_listed, sizeof(*listed));
     struct alert_record **records = xcalloc(n_listed, sizeof(*records));
 
-    bool omits_details = to->only_recipient != 0 ? to->turn_omits_details : to->omits_details;
     const struct service_list_options listing = {notify_wants_instance, &(struct host_filter){n, to->config},
                                                  m->wall_us,
                                                  to->config->type == CONFIG_NOTIFY_MAIL ? MAIL_NAMES_MAX : NAMES_MAX};
@@ -167,7 +164,7 @@ static void send_listed(struct notify *n, const struct notify_receiver *to, stru
                 listed[i].spec = NULL;
         }
 
-        if (omits_details) { /* The receiver has rejected a message, so omit all client text except names. */
+        if (form->omits_details) { /* Omit all client text except names. */
             listed[i].reason = "";
             listed[i].spec = NULL;
         }
@@ -184,12 +181,12 @@ static void send_listed(struct notify *n, const struct notify_receiver *to, stru
 }
 
 /* Collects the alerts that the notifier should receive in `out`, oldest first, and returns their number. A reminder for
- * Alertmanager takes at most NOTIFY_ALERTS; if it is full, cursor_in_flight records where it ends. */
+ * Alertmanager takes only as many as it can list; if it is full, cursor_in_flight records where it ends. */
 static size_t select_alerts(struct notify *n, struct notify_receiver *to, struct alert **out)
 {
     size_t max = SIZE_MAX;
     if (to->is_repeat && is_alertmanager(to->config))
-        max = NOTIFY_ALERTS;
+        max = to->shortening.max_alerts != 0 ? to->shortening.max_alerts : NOTIFY_ALERTS;
     if (to->repeat_cursor == 0)
         to->repeat_end = n->alerts->n_changes;
     size_t n_selected = 0;
@@ -237,8 +234,11 @@ bool notify_send(struct notify *n, struct notify_receiver *to, const struct loop
     struct notify_message m = {
         .notifier = to->name, .sender = n->sender, .wall_us = t->wall_us, .is_repeat = to->is_repeat};
     order_alerts(n, selected, n_selected);
+    struct shortening *form = to->only_recipient != 0 ? &to->turn_shortening : &to->shortening;
+    size_t room = is_alertmanager(to->config) ? NOTIFY_ALERTS : NOTIFY_LISTED;
+    n_selected = shortening_apply(form, to, selected, n_selected, room);
     if (is_alertmanager(to->config)) /* The others stay due. */
-        n_selected = MIN(n_selected, NOTIFY_ALERTS);
+        n_selected = form->n_listed;
     include_alerts(n, to, selected, n_selected, &m);
     m.n_services = count_services(selected, n_selected);
     if (to->only_recipient != 0)
@@ -247,7 +247,7 @@ bool notify_send(struct notify *n, struct notify_receiver *to, const struct loop
         count_dropped(n, to, &m);
 
     to->in_flight = m.id;
-    send_listed(n, to, selected, n_selected, &m);
+    send_listed(n, to, selected, form, &m);
     free(selected);
     return true;
 }

@@ -44,7 +44,7 @@ bool deferred_next_turn(struct notify *n, struct notify_receiver *to, const stru
 
     if (to->only_recipient == 0) {
         to->turn_ms = NEVER_MS;
-        to->turn_omits_details = false;
+        to->turn_shortening = (struct shortening){0};
     } else if (to->turns == 0) {
         to->turn_backoff_ms = backoff_double(to->turn_backoff_ms, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
         to->turn_ms = t->mono_ms + to->turn_backoff_ms;
@@ -58,8 +58,10 @@ void deferred_record(struct notify *n, struct notify_receiver *to, const struct 
     uint32_t addressed = to->only_recipient != 0 ? to->only_recipient : UINT32_MAX;
     uint32_t failed = o->code != 0 ? addressed : o->rejected;
     uint32_t deferred = (failed & ~o->rejected) | o->deferred;
-    if (o->code == ERR_BADARG && o->rejected == 0)
-        to->turn_omits_details = true;
+    if (o->code != 0 && shortening_advance(&to->turn_shortening, o)) { /* The recipient keeps its turn. */
+        to->turns |= to->only_recipient;
+        to->turn_ms = t->mono_ms;
+    }
     to->unreached &= ~addressed;
     if (to->unreached == 0) /* Otherwise it must go on naming the others. */
         CSTR_COPY(to->unreached_reason, cstr_or_empty(o->reason));

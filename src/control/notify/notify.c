@@ -6,8 +6,7 @@
  *
  * - If delivery fails, the alerts stay due and the retry reports their current state. An alert that has resolved by
  *   then is reported as a recovery, with its duration.
- * - If the receiver rejects a message (spam filter, size limit), it is resent without check output. Otherwise one
- *   client's output could block the alerts of all services.
+ * - shortening.c shortens a message that the receiver does not take (spam filter, size limit).
  * - Alerts muted by quiet hours or a silence are rechecked periodically. Those still active afterwards are sent in one
  *   message.
  * - Sending never waits until alerts or silences stop changing, because one client could keep changing them.
@@ -250,19 +249,24 @@ static void close_window(struct notify *n, struct notify_receiver *to, const str
 
 /* ── sending ── */
 
-/* Schedules the next attempt after a failed one, with exponential backoff or the longer delay that the receiver asked
- * for. After a permanent rejection (ERR_BADARG), later attempts omit check output and metadata. */
-static void back_off(struct notify_receiver *to, const struct notify_outcome *o, const struct loop_time *t)
+/* Schedules the next attempt after a failed one: at once if it is shorter, and otherwise with exponential backoff. The
+ * receiver can ask for a longer delay. */
+static void schedule_retry(struct notify_receiver *to, const struct notify_outcome *o, const struct loop_time *t)
 {
-    to->backoff_ms = backoff_double(to->backoff_ms, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
-    bool is_rejected = o->code == ERR_BADARG;
-    if (is_rejected) {
-        if (to->omits_details) /* There is nothing more to omit, so an early retry cannot help. */
-            to->backoff_ms = BACKOFF_MAX_MS;
-        to->omits_details = true;
+    uint64_t wait_ms = (uint64_t)o->retry_after_s * 1000;
+    bool was_shortened = shortening_is_active(&to->shortening);
+    if (!shortening_advance(&to->shortening, o)) {
+        to->backoff_ms = backoff_double(to->backoff_ms, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
+        wait_ms = MAX(wait_ms, (uint64_t)to->backoff_ms);
     }
-    uint64_t requested_ms = (uint64_t)o->retry_after_s * 1000;
-    to->retry_ms = MAX(to->retry_ms, t->mono_ms + MAX(requested_ms, to->backoff_ms));
+    to->retry_ms = MAX(to->retry_ms, t->mono_ms + wait_ms);
+
+    /* A round stays with one message. The due alerts and a reminder then take turns, so neither blocks the other. */
+    bool has_reminder = to->repeat_id != 0;
+    if (shortening_is_active(&to->shortening))
+        to->is_reminder_next = has_reminder && to->is_repeat;
+    else if (was_shortened)
+        to->is_reminder_next = has_reminder && !to->is_repeat;
 }
 
 /* Ends the current reminder, if any, and schedules the next one unless repeat_interval is 0. */
@@ -286,6 +290,7 @@ static void send_message(struct notify *n, struct notify_receiver *to, const str
     to->has_closed_window = false;
     if (notify_send(n, to, t))
         return;
+    to->shortening = (struct shortening){0};
     if (to->is_repeat) {
         schedule_reminder(to, t); /* nothing to repeat: all alerts are muted or resolved */
     } else {
@@ -306,6 +311,7 @@ static void mark_notified(struct notify *n, struct notify_receiver *to, const st
         if ((alert->sent & to->bit) != 0) {
             notify_set_bit(&alert->notified, to, (alert->sent_active & to->bit) != 0);
             alert->due &= ~to->bit;
+            alert->suspected &= ~to->bit;
         }
         if ((alert->due & to->bit) != 0) /* For example, the previous leader left it unsent. */
             to->has_due = true;
@@ -321,7 +327,7 @@ static void mark_notified(struct notify *n, struct notify_receiver *to, const st
 static void handle_delivered(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     to->sent++;
-    to->omits_details = false;
+    to->shortening = (struct shortening){0};
     to->backoff_ms = 0;
     to->failing[0] = '\0';
     memcpy(to->dropped, to->dropped_in_flight, sizeof(to->dropped));
@@ -361,7 +367,7 @@ bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const
     if (reason[0] == '\0')
         reason = err_string(o->code);
     CSTR_COPY(to->failing, reason);
-    back_off(to, o, t);
+    schedule_retry(to, o, t);
     return is_first;
 }
 
@@ -495,6 +501,7 @@ static void clear_delivery_state(struct notify *n, uint64_t bits, bool only_clus
             alert->notified &= ~bits;
             alert->due &= ~bits;
             alert->deferred &= ~bits;
+            alert->suspected &= ~bits;
         }
     }
 }
@@ -611,7 +618,7 @@ static void reconfigure_receiver(struct notify *n, struct notify_receiver *to, c
     /* Retry immediately and in full, because the reload may have fixed the failure. */
     to->retry_ms = 0;
     to->backoff_ms = 0;
-    to->omits_details = false;
+    to->shortening = (struct shortening){0};
 }
 
 void notify_configure(struct notify *n, const struct config_notify *sections, size_t count, const struct loop_time *t)

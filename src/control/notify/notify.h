@@ -81,6 +81,7 @@ uint64_t notify_sending(const struct notify *n);
 
 struct notify_outcome {
     int code;               /* 0 if delivered, ERR_BADARG if permanently rejected; other errors are temporary */
+    bool is_unexplained;    /* The error may be a rejection too, but the receiver has not said so. */
     const char *reason;     /* error message, if `code` is not 0 */
     uint32_t retry_after_s; /* minimum delay before the next attempt */
     /* Masks of the mail recipients that the server has not accepted, and of those among them for whom a retry may

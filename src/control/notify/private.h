@@ -38,6 +38,16 @@ struct notifier_values {
     uint64_t hashes[VALUES_MAX]; /* hash of each stored value, to skip unchanged ones; 0 if unknown */
 };
 
+/* How far a message that keeps failing has been shortened (shortening.c). All zero stands for the full message. */
+struct shortening {
+    bool omits_details;   /* omit check output and metadata */
+    size_t max_alerts;    /* the most alerts to list, or 0 for the usual number */
+    size_t n_listed;      /* alerts that the latest attempt has listed */
+    size_t n_unsuspected; /* alerts that were waiting at that time, and had never failed on their own */
+    uint32_t n_failures;  /* failed attempts for which the message may be to blame */
+    uint32_t n_rounds;    /* times that even the shortest form has failed */
+};
+
 /* Scheduling state of one notifier. Times are monotonic. */
 struct notify_receiver {
     const struct config_notify *config; /* NULL if the slot is unused */
@@ -59,8 +69,8 @@ struct notify_receiver {
     bool is_reminder_next;     /* the reminder has waited for a regular message, and goes before the next one */
     bool has_closed_window;    /* a grouping window has closed since the last delivery attempt */
     bool is_repeat;            /* the current message is a reminder */
-    bool omits_details;        /* omit check output and metadata, because the receiver rejected a message */
     bool is_in_quiet_hours;    /* as of the last tick; delays alerts that are not critical */
+    struct shortening shortening;
     struct notifier_values values;
     /* alert_table.dropped as of the last delivered message, and as of the message in flight. */
     uint32_t dropped[ALERT_KINDS];
@@ -72,8 +82,8 @@ struct notify_receiver {
     uint32_t turns;          /* those who have yet to be retried in this round */
     uint64_t turn_ms;        /* time of the next such retry, or NEVER_MS */
     uint32_t turn_backoff_ms;
-    bool turn_omits_details; /* like omits_details */
-    uint32_t unreached;      /* those whose latest attempt has failed */
+    struct shortening turn_shortening;
+    uint32_t unreached; /* those whose latest attempt has failed */
     char unreached_reason[ERR_TEXT_MAX];
 };
 
@@ -179,6 +189,16 @@ bool notify_save(struct notify *n, const struct loop_time *t);
 uint64_t notify_next_save_ms(const struct notify_receiver *from);
 /* Deletes a removed notifier's delivery state from the store. */
 void notify_delete_state(struct notify *n, struct notify_receiver *from);
+
+/* shortening.c */
+
+bool shortening_is_active(const struct shortening *s);
+/* Takes the outcome of a failed attempt. Returns true if it has chosen a shorter form, which should be sent at once. */
+bool shortening_advance(struct shortening *s, const struct notify_outcome *o);
+/* Reduces the ordered alerts, of which a full message lists `room`, to those of the next attempt. Returns their number.
+ * The message must list the first s->n_listed. */
+size_t shortening_apply(struct shortening *s, const struct notify_receiver *to, struct alert **alerts, size_t n_alerts,
+                        size_t room);
 
 /* deferred.c */
 

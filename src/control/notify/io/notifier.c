@@ -51,6 +51,7 @@ static void report_result(struct delivery *d)
     const struct notifier_result r = {.notifier = d->notifier->config->name,
                                       .message = d->message,
                                       .code = d->code,
+                                      .is_unexplained = d->is_unexplained,
                                       .retry_after_s = d->retry_after_s,
                                       .rejected = d->rejected,
                                       .deferred = d->deferred,
@@ -101,6 +102,7 @@ static void on_program_end(void *arg, uint64_t number, const struct program_resu
         delivery_end(d, 0, "", "%s", d->notifier->program.argv[0]);
         return;
     }
+    d->is_unexplained = true; /* An exit status does not tell an outage from a text that is too long. */
     int code = ERR_IO;
     const char *remedy = "";
     if (is_sendmail(d->notifier->config)) {

@@ -22,6 +22,7 @@ struct notifier_result {
     const char *notifier;   /* NAME of the [notify NAME] section */
     uint64_t message;       /* message ID */
     int code;               /* 0 if delivered, ERR_IO for a temporary failure, ERR_BADARG for a permanent rejection */
+    bool is_unexplained;    /* as in struct notify_outcome */
     uint32_t retry_after_s; /* retry delay requested by the receiver, or 0 if none */
     uint32_t rejected, deferred; /* as in struct notify_outcome */
     uint32_t duration_ms;

@@ -22,6 +22,7 @@ struct delivery {
     uint64_t began_ms;
     ev_timer done_timer; /* zero-delay timer that reports the result once it is known */
     int code;
+    bool is_unexplained;
     uint32_t retry_after_s;
     uint32_t skipped, rejected, deferred; /* masks of mail recipients; see notify_message and notify_outcome */
     char reason[NOTIFIER_REASON_MAX];

@@ -109,14 +109,25 @@ static const char *reason_of(const struct transfer *t, CURLcode code)
     return curl_easy_strerror(code);
 }
 
+/* Returns true if the receiver has been offered the message's content, which may therefore have caused a failure. */
+static bool has_offered_content(const struct transfer *t)
+{
+    if (t->delivery->notifier->config->type == CONFIG_NOTIFY_MAIL)
+        return t->smtp.step > SMTP_NOBODY;
+    long request_bytes = 0;
+    (void)curl_easy_getinfo(t->easy, CURLINFO_REQUEST_SIZE, &request_bytes);
+    return request_bytes > 0;
+}
+
 /* Ends the delivery as failed, with the reason and a suggested fix. The result is ERR_BADARG (permanent) for an SMTP
- * 5xx rejection of the recipients or the message, unless the server only asks for a login, and otherwise ERR_IO. */
+ * 5xx rejection of the message, unless the server only asks for a login, and otherwise ERR_IO. */
 static void end_failed(struct transfer *t, CURLcode code)
 {
     char host[CONFIG_HOST_MAX + 1];
     host_of(t->delivery->notifier->config, host);
-    bool is_about_mail = t->smtp.step > SMTP_NOBODY || (t->smtp.step == SMTP_NOBODY && t->delivery->deferred == 0);
-    bool is_permanent = is_about_mail && t->error_reply[0] == '5' && !needs_login(t);
+    /* A receiver that is only slow may have the message, and could not recognise a part of it as a duplicate. */
+    t->delivery->is_unexplained = has_offered_content(t) && code != CURLE_OPERATION_TIMEDOUT;
+    bool is_permanent = t->smtp.step > SMTP_NOBODY && t->error_reply[0] == '5' && !needs_login(t);
     int result = is_permanent ? ERR_BADARG : ERR_IO;
     if (t->smtp.step == SMTP_NOBODY)
         delivery_end(t->delivery, result, remedy_of(t, code), "%s %s %s", host,
@@ -142,6 +153,14 @@ static void end_delivered(struct transfer *t)
 static bool rejects_content(long status)
 {
     return status == 400 || status == 413 || status == 415 || status == 422;
+}
+
+/* Returns true if the HTTP status names a cause other than the message. Filters and overtaxed receivers give all kinds
+ * of others, such as 403 and 500. */
+static bool excuses_content(long status)
+{
+    bool is_redirect = status >= 300 && status < 400;
+    return is_redirect || status == 401 || status == 404 || status == 429 || status == 503;
 }
 
 /* Returns a suggested fix for an HTTP error status, or "". */
@@ -190,6 +209,7 @@ static void end_webhook(struct transfer *t)
         end_accepted(t, host);
         return;
     }
+    d->is_unexplained = !excuses_content(status) && d->retry_after_s == 0;
     int result = rejects_content(status) ? ERR_BADARG : ERR_IO;
     const char *colon = t->error_reply[0] != '\0' ? ": " : "";
     delivery_end(d, result, remedy_of_status(status), "%s: HTTP %ld%s%s", host, status, colon, t->error_reply);

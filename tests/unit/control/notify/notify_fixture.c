@@ -104,7 +104,8 @@ static void on_send(void *arg, const struct config_notify *to, const struct noti
     snprintf(node->deliveries[i].notifier, sizeof(node->deliveries[i].notifier), "%s", m->notifier);
     node->deliveries[i].id = m->id;
     node->deliveries[i].done_ms = node->fixture->dns.now_ms + DELAY_MS;
-    node->deliveries[i].is_lost = is_down(node->fixture, m->notifier);
+    bool is_refused = node->fixture->refuses != NULL && node->fixture->refuses(m);
+    node->deliveries[i].is_lost = is_refused || is_down(node->fixture, m->notifier);
     if (!node->deliveries[i].is_lost)
         receive(node->fixture, m);
     (void)step(node);
@@ -280,6 +281,7 @@ static void end_deliveries(struct notify_node *node)
         struct notify_outcome o = {.code = !node->deliveries[i].is_lost ? 0
                                            : reason != NULL             ? ERR_BADARG
                                                                         : ERR_IO,
+                                   .is_unexplained = node->fixture->is_unexplained,
                                    .reason = reason != NULL ? reason : "it is down"};
         node->deliveries[i].done_ms = 0;
         node->needs_tick = true;

@@ -53,8 +53,10 @@ struct notify_fixture {
     } last[NOTIFY_SLOTS];
     uint64_t n_received;
     void (*on_message)(const struct notify_message *m); /* Optional; sees each message that the receiver gets. */
+    bool (*refuses)(const struct notify_message *m);    /* Optional; picks further messages that fail. */
     const char *down;        /* Notifier whose deliveries fail; "*" for all, NULL for none. */
     const char *rejection;   /* If set, failed deliveries are rejections with this reason, not I/O errors. */
+    bool is_unexplained;     /* I/O errors are like those of a program, which may be rejections too. */
     uint64_t wall_offset_us; /* Added to the wall clock to simulate a clock change. */
     unsigned minute;         /* Time of day at the start of the test, in minutes. */
     unsigned steps, kill_at; /* Steps so far, and the step at which the node is killed (0 for never). */

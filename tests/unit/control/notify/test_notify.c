@@ -269,7 +269,7 @@ static void rejected_message_is_retried_slowly(void **state)
     notify_advance(&f, 14 * MINUTE);
     struct notify_counts n;
     assert_true(notify_counts_at(f.nodes[0].notify, 0, &n));
-    assert_int_equal(n.failed, 4); /* The original message, a simplified one after 1 s, then a retry every 5 minutes. */
+    assert_int_equal(n.failed, 2 * 11); /* With and without details, after 0, 1, 2, 4 ... 256 s and then 300 s. */
     notify_fixture_fini(&f);
 }
 
