@@ -1,3 +1,5 @@
+#include "config.h" /* _GNU_SOURCE */
+
 #include "control/notify/io/robots.h"
 
 #include <inttypes.h>
@@ -40,10 +42,14 @@ static bool is_code_of_robot(json_int_t code, bool is_errcode)
     return code == 9499 || (code > 11000 && code < 20000);
 }
 
-static bool is_busy(json_int_t code)
+/* Feishu gives the code 9499 both for its rate limit and for a bad request, so the words count too. */
+static bool is_busy(json_int_t code, const char *text)
 {
-    return code == -1 || code == 130101 || code == 410100 /* DingTalk */ || code == 45009 /* WeCom */ ||
-           code == 11232 /* Feishu */;
+    bool is_dingtalk_rate = code == 130101 || code == 410100 || code == 660026;
+    bool is_wecom_rate = code == 45009;
+    bool is_feishu_rate = code == 11232;
+    bool names_rate = strcasestr(text, "too many request") != NULL || strcasestr(text, "frequency limit") != NULL;
+    return code == -1 || is_dingtalk_rate || is_wecom_rate || is_feishu_rate || names_rate;
 }
 
 /* Returns false unless the value is a number. DingTalk sometimes quotes it. */
@@ -68,8 +74,8 @@ int robot_refusal(const struct config_notify *c, const char *body, struct err *w
 
     int rc = 0;
     if (has_code && (is_robot(c) ? code != 0 : is_code_of_robot(code, is_errcode)))
-        rc = err_set(words, is_busy(code) ? ERR_IO : ERR_BADARG, "%s %lld: %.*s", key, code, utf8_fit(text, WORDS_MAX),
-                     text);
+        rc = err_set(words, is_busy(code, text) ? ERR_LIMIT : ERR_BADARG, "%s %lld: %.*s", key, code,
+                     utf8_fit(text, WORDS_MAX), text);
     else if (is_robot(c) && (!has_code || is_errcode == is_feishu))
         rc = err_set(words, ERR_IO, "the response is not the robot's confirmation; check url and format");
     json_decref(reply);

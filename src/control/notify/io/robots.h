@@ -12,8 +12,8 @@ struct robot_signature {
 /* Signs a request to DingTalk or Feishu with c->secret. */
 struct robot_signature robot_sign(const struct config_notify *c, uint64_t wall_us);
 
-/* Judges the body of a 2xx response. A robot's format needs its confirmation, and the others only no robot's refusal.
- * Returns 0, ERR_BADARG for a refusal, or ERR_IO if the robot is only busy or has not replied. */
+/* Judges the body of a response. A robot's format needs its confirmation, and the others only no robot's refusal.
+ * Returns 0, ERR_BADARG for a refusal, ERR_LIMIT if the robot is only busy, or ERR_IO if it has not replied. */
 int robot_refusal(const struct config_notify *c, const char *body, struct err *words) MUST_CHECK;
 
 #endif

@@ -177,22 +177,19 @@ static const char *remedy_of_status(long status)
     return "";
 }
 
-/* Ends a webhook delivery whose status is 2xx. It has succeeded unless the body is a robot's refusal. */
-static void end_accepted(struct transfer *t, const char *host)
+/* Ends a webhook delivery whose status is 2xx. It has succeeded unless robot_refusal has returned an error. */
+static void end_accepted(struct delivery *d, const char *host, int refusal, const struct err *words)
 {
-    const struct config_notify *c = t->delivery->notifier->config;
-    struct err words;
-    int rc = robot_refusal(c, buf_cstr(&t->response), &words);
     const char *remedy = "check that format names the right robot, that its keyword is rollcall, "
                          "and that secret_file has its signing secret";
-    if (rc == 0)
-        delivery_end(t->delivery, 0, "", "%s", host);
+    if (refusal == 0)
+        delivery_end(d, 0, "", "%s", host);
     else
-        delivery_end(t->delivery, rc, rc == ERR_BADARG ? remedy : "", "%s: %s", host, words.text);
+        delivery_end(d, refusal, refusal == ERR_BADARG ? remedy : "", "%s: %s", host, words->text);
 }
 
-/* Ends a webhook delivery according to the HTTP status: ERR_BADARG (permanent) if the content was rejected, and ERR_IO
- * for other errors. Also records the delay that a Retry-After header asks for. */
+/* Ends a webhook delivery according to the HTTP status and a robot's reply: ERR_BADARG (permanent) if the content was
+ * rejected, and ERR_IO for other errors. Also records the delay that a Retry-After header asks for. */
 static void end_webhook(struct transfer *t)
 {
     struct delivery *d = t->delivery;
@@ -205,8 +202,14 @@ static void end_webhook(struct transfer *t)
     host_of(d->notifier->config, host);
     long status = 0;
     curl_easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
+    struct err words;
+    int refusal = robot_refusal(d->notifier->config, buf_cstr(&t->response), &words);
+    if (refusal == ERR_LIMIT) { /* Feishu also says so with status 400. */
+        delivery_end(d, ERR_IO, "", "%s: %s", host, words.text);
+        return;
+    }
     if (status >= 200 && status < 300) {
-        end_accepted(t, host);
+        end_accepted(d, host, refusal, &words);
         return;
     }
     d->is_unexplained = !excuses_content(status) && d->retry_after_s == 0;

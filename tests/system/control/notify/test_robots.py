@@ -62,7 +62,7 @@ class Handler(BaseHTTPRequestHandler):
         reply = robot.replies.pop(0) if robot.replies else judge(query, body, robot.secret)
         if reply in ({"errcode": 0, "errmsg": "ok"}, {"StatusCode": 0, "code": 0, "data": {}, "msg": "success"}):
             robot.texts.append(body["content"]["text"] if "content" in body else body["text"]["content"])
-        self.send_response(200)
+        self.send_response(robot.statuses.pop(0) if robot.statuses else 200)
         self.end_headers()
         if not isinstance(reply, bytes):
             reply = json.dumps(reply, indent=1, ensure_ascii=False).encode()
@@ -74,9 +74,9 @@ class Handler(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def robot():
-    """Serves all three robots. It gives the queued `replies` first, and keeps the `texts` that it accepts."""
+    """Serves all three robots. It gives the queued `replies` and `statuses` first, and keeps the `texts` that it accepts."""
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as r:
-        r.replies, r.texts, r.times, r.secret = [], [], [], None
+        r.replies, r.statuses, r.texts, r.times, r.secret = [], [], [], [], None
         threading.Thread(target=r.serve_forever, args=(0.02,), daemon=True).start()
         yield r
         r.shutdown()
@@ -177,10 +177,19 @@ def test_a_robot_gets_plain_text_within_its_limits(server, robot, vendor):
     assert all(b - a >= 3 for a, b in zip(robot.times, robot.times[1:])), "more than 20 messages a minute"
 
 
-@pytest.mark.parametrize("code, keeps_output", [(410100, True), (430102, False)], ids=["rate limit", "content"])
-def test_a_refused_alert_is_sent_again(server, robot, code, keeps_output):
-    s = server(config=section(robot, "dingtalk", "dingtalk"))
-    robot.replies = [{"errcode": code, "errmsg": "no"}]
+@pytest.mark.parametrize("vendor, status, reply, keeps_output", [
+    ("dingtalk", 200, {"errcode": 410100, "errmsg": "no"}, True),
+    ("dingtalk", 200, {"errcode": 660026, "errmsg": "sending too many messages per minute"}, True),
+    ("dingtalk", 200, {"errcode": 430102, "errmsg": "no"}, False),
+    ("feishu", 200, {"code": 9499, "msg": "too many request"}, True),
+    ("feishu", 400, {"code": 9499, "msg": "too many request"}, True),
+    ("feishu", 400, {"code": 11232, "msg": "no"}, True),
+    ("feishu", 400, {"code": 9499, "msg": "Bad Request"}, False),
+])
+def test_a_refused_alert_is_sent_again_and_in_full_after_a_rate_limit(server, robot, vendor, status, reply,
+                                                                      keeps_output):
+    s = server(config=section(robot, vendor, vendor))
+    robot.replies, robot.statuses = [reply], [status]
     fail(s, "web")
     text = wait_until(lambda: robot.texts)[0]
     assert "web is down" in text and ("disk full" in text) == keeps_output
