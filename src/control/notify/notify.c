@@ -516,6 +516,21 @@ void notify_set_leader(struct notify *n, bool is_leader)
     n->is_leader = is_leader;
 }
 
+/* Continues the grouping window of the previous sender, which began with the oldest event that it has left unsent. A
+ * new window would let an outage of almost twice its length pass without a message. */
+static void inherit_window(const struct notify *n, struct notify_receiver *to, const struct loop_time *t)
+{
+    uint64_t oldest_us = t->wall_us;
+    LIST_FOR_EACH (const struct alert, alert, &n->alerts->all, link) {
+        bool is_waiting = (notify_unreported(n, alert) & to->bit) != 0 && !notify_is_muted(to, alert);
+        if (is_waiting)
+            oldest_us = MIN(oldest_us, alert->newest->event.wall_us);
+    }
+    uint64_t waited_ms = (t->wall_us - oldest_us) / 1000;
+    if (waited_ms > 0)
+        open_window(to, t, to->config->group_ms - MIN(waited_ms, (uint64_t)to->config->group_ms));
+}
+
 void notify_set_sending(struct notify *n, uint64_t notifiers, const struct loop_time *t)
 {
     uint64_t changed = notifiers ^ n->sending;
@@ -529,6 +544,8 @@ void notify_set_sending(struct notify *n, uint64_t notifiers, const struct loop_
         struct notify_receiver *to = &n->notifiers[i];
         if (to->config == NULL || (changed & to->bit) == 0)
             continue;
+        if ((notifiers & to->bit) != 0)
+            inherit_window(n, to, t);
         schedule_reminder(to, t);
         memset(to->values.hashes, 0, sizeof(to->values.hashes)); /* another node may rewrite the saved state */
     }

@@ -94,6 +94,7 @@ struct notify {
     const char *sender;
     bool is_in_cluster;
     bool is_leader;
+    bool is_flushing;    /* The state is being saved for the process that follows this one. */
     uint64_t sending;    /* see notify_set_sending */
     uint64_t settle_ms;  /* until this time the registry may be incomplete, and unverified alerts block sending */
     uint64_t tracker_ms; /* monotonic time of the next alert_tracker_tick, or NEVER_MS */

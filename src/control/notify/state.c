@@ -42,12 +42,21 @@ static void save_value(struct notify *n, const struct notify_receiver *from, uin
     n->callbacks.save(n->callbacks.arg, key, value, len);
 }
 
+/* Returns true if the alert stays out of the saved state. All nodes have the alert of an etcd outage, and the one that
+ * has reported it reports its end. Unless this process is ending, a new sender would report that a second time. */
+static bool is_kept_here(const struct notify *n, const struct alert *alert)
+{
+    const struct alert_event *event = &alert->newest->event;
+    bool is_etcd_outage = event->service == NULL && strcmp(event->subject, CONDITION_ETCD) == 0;
+    return is_etcd_outage && !n->is_flushing;
+}
+
 /* Appends the alert's line of the notifier's saved state. Appends nothing if another node sends the alert, or if the
  * notifier has neither received it nor has yet to receive it. */
 static void write_alert_line(const struct notify *n, const struct notify_receiver *from, const struct alert *alert,
                              struct buf *out)
 {
-    if ((notify_responsibility(n, alert) & from->bit) == 0)
+    if ((notify_responsibility(n, alert) & from->bit) == 0 || is_kept_here(n, alert))
         return;
     uint64_t flags = (uint64_t)deferred_get(from, alert) << FLAG_RECIPIENTS_SHIFT;
     if ((alert->notified & from->bit) != 0)
@@ -144,9 +153,11 @@ void notify_flush(struct notify *n, const struct loop_time *t)
     while (!notify_evaluate(n, t)) {
     }
     for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++)
-        n->notifiers[i].values.next_ms = 0;
+        notify_save_soon(&n->notifiers[i]);
+    n->is_flushing = true;
     while (notify_save(n, t)) {
     }
+    n->is_flushing = false;
 }
 
 void notify_delete_state(struct notify *n, struct notify_receiver *from)

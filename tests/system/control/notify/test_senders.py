@@ -1,12 +1,14 @@
 """An alert is sent as long as any node of a cluster has a notifier for it, and only once for each notifier."""
 
 import pathlib
+import signal
 import socket
+import time
 
 import pytest
 
 from certificates import Authority, reload
-from notifications import events_in
+from notifications import events_in, messages_in
 from waiting import lasts, wait_until
 
 SHORT = {"etcd.session": "3s", "etcd.max_staleness": "1s"}
@@ -119,6 +121,58 @@ def test_last_leader_pages_for_a_service_during_an_etcd_outage(cluster):
     assert sent(other, "ops", "web") == []
     other.kill()
     wait_until(lambda: senders(c) == [], what="a node that may be cut off stops paging for services")
+
+
+def report_etcd_outage(cluster, group_wait):
+    """Returns a cluster whose etcd is paused, its last leader, which has reported that, and the other node."""
+    c = cluster(nodes=0, options={**SHORT, "etcd.stale_after": "2s"})
+    config = notifier("ops").replace("group_wait = 0", f"group_wait = {group_wait}")
+    old, new = c.add_leader("a", config=config), c.add("b", config=config)
+    wait_until(lambda: c.etcd.keys("/rollcall/state/all/alerting/b") and senders(c) == ["a"])
+    c.etcd.members[0].pause()
+    wait_until(lambda: sent(old, "ops") == ["degraded /etcd"])
+    return c, old, new
+
+
+@pytest.mark.extended
+def test_the_end_of_an_outage_that_changes_the_leader_is_sent_once(cluster):
+    c, old, new = report_etcd_outage(cluster, "2s")
+    old.signal(signal.SIGSTOP)  # It must lose the election.
+    c.etcd.members[0].resume()
+    wait_until(lambda: new.redis_unix().info("cluster")["leader"] == "b")
+    old.signal(signal.SIGCONT)
+    wait_until(lambda: senders(c) == ["b"])
+    report(new, "web", "CRITICAL")
+    wait_until(lambda: sent(new, "ops", "web") and sent(old, "ops", "restored /etcd"))
+    assert sent(new, "ops", "/etcd") == []
+
+
+@pytest.mark.extended
+def test_a_node_that_stops_leaves_the_end_of_an_outage_to_the_next(cluster):
+    c, old, new = report_etcd_outage(cluster, "4s")
+    new.signal(signal.SIGSTOP)  # It must lose the election.
+    c.etcd.members[0].resume()
+    old.wait_log("event=fresh")
+    wait_until(lambda: c.etcd.keys("/rollcall/leader"))
+    report(old, "web", "CRITICAL")
+    wait_saved(c, " web ")
+    new.signal(signal.SIGCONT)
+    old.stop()
+    wait_until(lambda: sent(old, "ops", "restored /etcd") + sent(new, "ops", "restored /etcd"), 20)
+
+
+@pytest.mark.extended
+def test_a_new_sender_continues_the_group_wait(cluster):
+    c = cluster(nodes=0)
+    config = notifier("ops").replace("group_wait = 0", "group_wait = 6s")
+    old, new = c.add_leader("a", config=config), c.add("b", config=config)
+    report(old, "web", "CRITICAL")
+    old.stop()
+    wait_until(lambda: senders(c) == ["b"])
+    takeover_us = time.time() * 1e6
+    message = wait_until(lambda: messages_in(new.path("ops")))[0]
+    assert message["time_us"] - message["events"][0]["time_us"] > 5.9e6, "a brief failure would be sent"
+    assert message["time_us"] - takeover_us < 5e6, "the wait has begun again"
 
 
 def test_a_restart_of_a_node_sends_nothing(cluster):
