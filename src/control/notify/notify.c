@@ -516,14 +516,14 @@ void notify_set_leader(struct notify *n, bool is_leader)
     n->is_leader = is_leader;
 }
 
-/* Continues the grouping window of the previous sender, which began with the oldest event that it has left unsent. A
+/* Continues the grouping window of the previous sender, which began with the oldest alert that it has left unsent. A
  * new window would let an outage of almost twice its length pass without a message. */
 static void inherit_window(const struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     uint64_t oldest_us = t->wall_us;
     LIST_FOR_EACH (const struct alert, alert, &n->alerts->all, link) {
         bool is_waiting = (notify_unreported(n, alert) & to->bit) != 0 && !notify_is_muted(to, alert);
-        if (is_waiting)
+        if (is_waiting && alert_is_active(alert))
             oldest_us = MIN(oldest_us, alert->newest->event.wall_us);
     }
     uint64_t waited_ms = (t->wall_us - oldest_us) / 1000;

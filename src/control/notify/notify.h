@@ -75,7 +75,8 @@ void notify_flush(struct notify *n, const struct loop_time *t);
 void notify_set_leader(struct notify *n, bool is_leader);
 /* Sets the notifiers through which this node sends cluster-wide alerts, and whose delivery state it saves (initially
  * none). A standalone server passes NOTIFY_ALL. Every node sends its node-local alerts regardless. A change restarts
- * the notifier's reminder timer, but not its group_wait, and a former sender forgets the delivery state of cluster-wide alerts. */
+ * the notifier's reminder timer, but not its group_wait. A former sender forgets the delivery state of cluster-wide
+ * alerts. */
 void notify_set_sending(struct notify *n, uint64_t notifiers, const struct loop_time *t);
 uint64_t notify_sending(const struct notify *n);
 
