@@ -74,7 +74,7 @@ class Handler(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def robot():
-    """Serves all three robots. It gives the queued `replies` and `statuses` first, and keeps the `texts` that it accepts."""
+    """Serves all three robots. It gives the queued `replies` and `statuses` first, and keeps accepted `texts`."""
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as r:
         r.replies, r.statuses, r.texts, r.times, r.secret = [], [], [], [], None
         threading.Thread(target=r.serve_forever, args=(0.02,), daemon=True).start()

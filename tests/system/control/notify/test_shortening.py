@@ -17,6 +17,7 @@ from waiting import wait_until
 
 GUIDE = pathlib.Path(__file__).parents[4] / "docs/alerts.md"
 SERVICES = {f"shop{n:02}" for n in range(30)}
+FEW = set(sorted(SERVICES)[:5])
 NOTE = "disk full: " + "磁盘已满" * 4
 LIMIT = 4096
 UNCUT = '#!/bin/sh\nexec curl -fsS --data-raw "$ROLLCALL_TEXT" "$1"\n'
@@ -83,6 +84,11 @@ def named(texts):
     return set(re.findall(r"shop\d\d", "".join(texts)))
 
 
+def assert_few_arrive_in_parts(hook):
+    wait_until(lambda: "".join(hook.texts).count(NOTE) == 2 * len(FEW))  # for each service and its instance
+    assert len(hook.texts) > 1 and named(hook.texts) == FEW
+
+
 def assert_later_alert_is_complete(s, texts):
     wait_until(lambda: is_idle(s))
     fail(s, ["later"])
@@ -103,11 +109,10 @@ def test_the_guides_script_for_ntfy_cuts_its_text(server, hook):
 
 @needs_curl
 def test_a_program_that_does_not_cut_gets_parts(server, hook):
-    hook.limit = 2 * LIMIT
+    hook.limit = 1500
     s = start_program(server, hook, UNCUT)
-    fail(s, SERVICES)
-    wait_until(lambda: named(hook.texts) == SERVICES)
-    assert all(NOTE in text for text in hook.texts)
+    fail(s, FEW)
+    assert_few_arrive_in_parts(hook)
     assert_later_alert_is_complete(s, lambda: hook.texts)
 
 
@@ -122,10 +127,10 @@ def test_a_webhook_that_rejects_long_messages_gets_parts(server, hook, format, l
 
 @pytest.mark.parametrize("status", [500, None], ids=["500", "hangs up"])
 def test_a_webhook_that_does_not_name_the_cause_gets_parts(server, hook, status):
-    hook.status = status
+    hook.limit, hook.status = 2900, status
     s = start_webhook(server, hook)
-    fail(s, sorted(SERVICES)[:5])
-    wait_until(lambda: len(named(hook.texts)) == 5)
+    fail(s, FEW)
+    assert_few_arrive_in_parts(hook)
     assert_later_alert_is_complete(s, lambda: hook.texts)
 
 
@@ -144,7 +149,7 @@ def test_a_mail_server_with_a_size_limit_gets_parts(server):
 def test_a_receiver_that_was_unavailable_gets_one_full_message(server, hook, status, is_program):
     hook.limit, hook.status = 0, status
     s = start_program(server, hook, UNCUT) if is_program else start_webhook(server, hook)
-    fail(s, sorted(SERVICES)[:5])
+    fail(s, FEW)
 
     def rests_after_the_third_round():
         return len(hook.refusals) >= 3 and time.monotonic() - hook.refusals[-1] > 2.5
@@ -154,4 +159,4 @@ def test_a_receiver_that_was_unavailable_gets_one_full_message(server, hook, sta
         assert len(hook.refusals) == 3, "a busy receiver got shortened messages"
     hook.limit = 10 * LIMIT
     wait_until(lambda: is_idle(s))
-    assert len(hook.texts) == 1 and len(named(hook.texts)) == 5 and hook.texts[0].count(NOTE) == 10
+    assert len(hook.texts) == 1 and named(hook.texts) == FEW and hook.texts[0].count(NOTE) == 2 * len(FEW)
