@@ -75,12 +75,14 @@ void notify_flush(struct notify *n, const struct loop_time *t);
 void notify_set_leader(struct notify *n, bool is_leader);
 /* Sets the notifiers through which this node sends cluster-wide alerts, and whose delivery state it saves (initially
  * none). A standalone server passes NOTIFY_ALL. Every node sends its node-local alerts regardless. A change restarts
- * the notifier's reminder timer, and a former sender forgets the delivery state of cluster-wide alerts. */
+ * the notifier's reminder timer, but not its group_wait. A former sender forgets the delivery state of cluster-wide
+ * alerts. */
 void notify_set_sending(struct notify *n, uint64_t notifiers, const struct loop_time *t);
 uint64_t notify_sending(const struct notify *n);
 
 struct notify_outcome {
     int code;               /* 0 if delivered, ERR_BADARG if permanently rejected; other errors are temporary */
+    bool is_unexplained;    /* The error may be a rejection too, but the receiver has not said so. */
     const char *reason;     /* error message, if `code` is not 0 */
     uint32_t retry_after_s; /* minimum delay before the next attempt */
     /* Masks of the mail recipients that the server has not accepted, and of those among them for whom a retry may
