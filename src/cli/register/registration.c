@@ -170,7 +170,10 @@ void registration_describe(const struct registration *r, const struct reply *rep
 
 uint32_t registration_renew_timeout_s(const struct registration *r)
 {
-    return (uint32_t)number_or(registration_value(r, ATTRIBUTE_RENEW_TIMEOUT), UINT32_MAX, 0);
+    char seconds[DURATION_TEXT_MAX];
+    const char *text = cstr_or_empty(registration_value(r, ATTRIBUTE_RENEW_TIMEOUT));
+    text = attribute_in_seconds(&attribute_table[ATTRIBUTE_RENEW_TIMEOUT], text, seconds);
+    return (uint32_t)number_or(text, UINT32_MAX, 0);
 }
 
 bool registration_url_note(const char *service, char out[URL_NOTE_MAX])

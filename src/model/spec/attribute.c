@@ -24,6 +24,17 @@
 
 const struct attribute attribute_table[N_REGISTER_OPTIONS] = {ALL_OPTIONS(ONE, MANY)};
 
+const char *attribute_in_seconds(const struct attribute *a, const char *text, char buffer[DURATION_TEXT_MAX])
+{
+    uint64_t ms;
+    if (!a->is_duration || number_is_digits(text))
+        return text;
+    if (duration_parse(text, &ms) != 0 || ms > a->max * UINT64_C(1000))
+        return text;
+    snprintf(buffer, DURATION_TEXT_MAX, "%u", (unsigned)((ms + 999) / 1000));
+    return buffer;
+}
+
 const struct spec_extra *spec_extra(const struct instance_spec *d)
 {
     static const struct spec_extra none;

@@ -8,6 +8,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/duration.h"
 #include "base/err.h"
 #include "base/text/cstr.h"
 #include "model/spec/address.h"
@@ -71,9 +72,9 @@
         .type = ATTR_FLAG) \
     ONE(CLIENT, client, "CLIENT address", "client", "ADDRESS", "remote Consul client that registered the instance", \
         .type = ATTR_STRING, .max = IP_ADDRESS_TEXT_MAX - 1) \
-    ONE(RENEW_TIMEOUT, renew_timeout, "RENEW_TIMEOUT seconds", "renew-timeout", "SECONDS", \
+    ONE(RENEW_TIMEOUT, renew_timeout, "RENEW_TIMEOUT duration", "renew-timeout", "DURATION", \
         "count the client as silent after this time without a renewal; 0 is off (default: 10 for run and --keep)", \
-        .type = ATTR_NUMBER, .max = RENEW_TIMEOUT_LIMIT_S) \
+        .type = ATTR_NUMBER, .max = RENEW_TIMEOUT_LIMIT_S, .is_duration = true) \
     ONE(OWN_ADDRESS, own_address, "OWN_ADDRESS", "own-address", NULL, \
         "if bound, be critical while the node lacks the address (default: set by the server)", .type = ATTR_FLAG) \
     ONE(SOURCE, source, "SOURCE text", "source", "TEXT", "what defines the instance, such as a file or a container", \
@@ -137,11 +138,16 @@ struct attribute {
     bool is_repeatable, is_internal;
     bool is_hidden; /* No interface shows it. */
     bool is_folded; /* the string is normalized by label_fold */
+    bool is_duration; /* The number counts seconds, and may be written like 1m30s. */
 };
 extern const struct attribute attribute_table[N_REGISTER_OPTIONS];
 
 struct instance_spec;
 struct spec_input;
+
+/* Returns a duration attribute's value in whole seconds, rounded up, which may be in `buffer`. Returns `text` itself
+ * for any other attribute, and if it is no duration within the attribute's range. */
+const char *attribute_in_seconds(const struct attribute *a, const char *text, char buffer[DURATION_TEXT_MAX]);
 
 /* Returns the text of a non-repeatable attribute that has no struct member, or NULL if unset. `d` owns the string. */
 const char *attribute_text(const struct instance_spec *d, enum attribute_id id);

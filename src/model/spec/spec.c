@@ -171,7 +171,10 @@ static int parse_values(struct spec_head *h, const struct spec_input *in, struct
     int rc = parse_port_number(in->port, "port", 0, &h->fixed.d.port, e);
     ATTRIBUTE_FOREACH (id) {
         const struct attribute *a = &attribute_table[id];
+        char seconds[DURATION_TEXT_MAX];
         const char *text = attribute_input(in, id);
+        if (text != NULL)
+            text = attribute_in_seconds(a, text, seconds);
         if (a->member != 0) { /* the offset of the number in struct instance_spec */
             uint32_t n = a->fallback;
             if (rc == 0 && text != NULL)
@@ -423,6 +426,9 @@ static int check_value(const struct attribute *a, const char *text, struct err *
     uint32_t n;
     if (a->validate != NULL)
         return a->validate(text, e);
+    if (a->is_duration && parse_number(text, a->keyword, a->min, a->max, &n, NULL) != 0)
+        return err_set(e, ERR_BADARG, "invalid %s \"%.32s\": expected a duration from %u to %u seconds, such as 20s",
+                       a->keyword, text, a->min, a->max);
     if (a->type == ATTR_NUMBER)
         return parse_number(text, a->keyword, a->min, a->max, &n, e);
     if (a->type == ATTR_FLAG && strcmp(text, ATTRIBUTE_FLAG_SET) != 0)
@@ -435,10 +441,13 @@ static int check_value(const struct attribute *a, const char *text, struct err *
     return 0;
 }
 
-/* Validates a single-valued attribute and appends it to the spec's strings, even if it is invalid. A number loses its
- * leading zeros and a region is normalized, because values are compared as text. Returns 0 or ERR_BADARG. */
+/* Validates a single-valued attribute and appends it to the spec's strings, even if it is invalid. A duration becomes
+ * seconds, a number loses its leading zeros and a region is normalized, because values are compared as text. Returns 0
+ * or ERR_BADARG. */
 static int fill_value(struct spec_builder *f, const struct attribute *a, const char *text, struct err *e)
 {
+    char seconds[DURATION_TEXT_MAX];
+    text = attribute_in_seconds(a, text, seconds);
     int rc = check_value(a, text, e);
     while (a->type == ATTR_NUMBER && text[0] == '0' && text[1] != '\0')
         text++;
