@@ -13,7 +13,6 @@
 #include "agent/container/objects.h"
 #include "agent/container/registrator.h"
 #include "base/array.h"
-#include "base/duration.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
@@ -98,25 +97,6 @@ static int read_id(struct labels *l, const char *key, const char *value, struct 
     return 0;
 }
 
-static int read_weight(struct labels *l, const char *key, const char *value, struct err *e)
-{
-    l->weight = value;
-    if (number_or(value, UINT16_MAX, 0) == 0)
-        return reject(key, value, "a number from 1 to 65535", e);
-    return 0;
-}
-
-static int read_renew_timeout(struct labels *l, const char *key, const char *value, struct err *e)
-{
-    uint64_t ms;
-    if (duration_parse(value, &ms) != 0 || ms > RENEW_TIMEOUT_LIMIT_S * 1000)
-        return reject(key, value, "a duration of at most a day, such as 20s", e);
-    char seconds[DURATION_TEXT_MAX];
-    snprintf(seconds, sizeof(seconds), "%u", (unsigned)(ms + 999) / 1000);
-    l->renew_timeout = arena_copy(&l->strings, seconds, strlen(seconds));
-    return 0;
-}
-
 static int read_network(struct labels *l, const char *key, const char *value, struct err *e)
 {
     l->network = value;
@@ -152,14 +132,14 @@ static int read_ignore(struct labels *l, const char *key, const char *value, str
     return 0;
 }
 
+/* The labels that need the container's ports or networks, or differ from the option of their attribute. */
 static const struct label_row {
     const char *name; /* A name that ends with a dot is a prefix. */
     int (*read)(struct labels *l, const char *key, const char *value, struct err *e);
 } label_rows[] = {
-    {"service", read_service}, {"port", read_port},     {"port.", read_named_port},
-    {"tags", read_tags},       {"weight", read_weight}, {"network", read_network},
-    {"address", read_address}, {"check", read_check},   {"check.", read_check},
-    {"ignore", read_ignore},   {"id", read_id},         {"renew-timeout", read_renew_timeout},
+    {"service", read_service}, {"port", read_port},       {"port.", read_named_port}, {"tags", read_tags},
+    {"network", read_network}, {"address", read_address}, {"check", read_check},      {"check.", read_check},
+    {"ignore", read_ignore},   {"id", read_id},
 };
 #define N_ROWS ARRAY_LEN(label_rows)
 
@@ -179,6 +159,69 @@ static const struct label_row *find_row(const char *name)
     return NULL;
 }
 
+/* ── the labels that follow from the table of attributes ── */
+
+static bool has_generic_label(enum attribute_id id)
+{
+    const struct attribute *a = &attribute_table[id];
+    bool has_own_row = id == ATTRIBUTE_TAG || id == ATTRIBUTE_PORT || id == ATTRIBUTE_CHECK;
+    return !has_own_row && !a->is_internal && !a->is_provenance;
+}
+
+/* Finds the attribute of a label such as "priority" or "meta.KEY". Sets all of `out` but the value. */
+static bool find_attribute(const char *name, struct label_attribute *out)
+{
+    ATTRIBUTE_FOREACH (id) {
+        const char *rest = has_generic_label(id) ? ascii_after_prefix(name, attribute_table[id].option) : NULL;
+        bool is_map = attribute_table[id].type == ATTR_MAP;
+        if (rest == NULL || *rest != (is_map ? '.' : '\0'))
+            continue;
+        *out = (struct label_attribute){.id = id, .key = is_map ? rest + 1 : NULL};
+        return true;
+    }
+    return false;
+}
+
+/* Tries the value alone in a spec, so that an error can name its label. */
+static int check_attribute(const struct label_attribute *a, struct err *e)
+{
+    struct meta pair;
+    struct region_input address;
+    const struct attribute_lists lists = {.meta = &pair, .region_addresses = &address};
+    struct spec_input input = {.address = "192.0.2.1", .port = "0"};
+    struct instance_spec *spec = NULL;
+    if (a->id == ATTRIBUTE_META && meta_key_is_reserved(a->key))
+        return err_set(e, ERR_BADARG, "rollcall itself uses this key; choose another");
+    attribute_add(&input, &lists, a->id, a->key, a->value);
+    int rc = spec_new(&input, &spec_default_limits, &spec, e);
+    spec_unref(spec);
+    return rc;
+}
+
+static int read_attribute(struct labels *l, const char *key, struct label_attribute a, struct err *e)
+{
+    if (attribute_table[a.id].type == ATTR_FLAG) {
+        if (strcmp(a.value, "false") == 0)
+            return 0;
+        if (strcmp(a.value, "true") != 0)
+            return reject(key, a.value, "true or false", e);
+        a.value = ATTRIBUTE_FLAG_SET;
+    }
+
+    struct err cause;
+    if (check_attribute(&a, &cause) != 0) {
+        const char *expected = strstr(cause.text, "expected "); /* What precedes it repeats the value. */
+        return err_set(e, ERR_BADARG, "invalid label %.64s=\"%.48s\": %s", key, a.value,
+                       expected != NULL ? expected : cause.text);
+    }
+    if (l->n_attributes == LABELS_ATTRIBUTES_MAX)
+        return err_set(e, ERR_BADARG, "invalid label %.64s: more than %d attributes", key, LABELS_ATTRIBUTES_MAX);
+    l->attributes[l->n_attributes++] = a;
+    return 0;
+}
+
+/* ── unknown labels ── */
+
 /* Returns how much of an untrusted key fits into a warning, which is one line. */
 static int shown_len(const char *key)
 {
@@ -186,23 +229,49 @@ static int shown_len(const char *key)
     return (int)MIN(len, KEY_SHOWN_MAX);
 }
 
-static void warn_unknown(const char *key, struct buf *warnings)
+#define NAMES_MAX (N_ROWS + N_REGISTER_OPTIONS)
+
+/* Gets the names of all labels, without the prefix and any key. Returns their number. */
+static size_t list_names(const char *out[NAMES_MAX])
 {
-    const char *name = key + strlen(PREFIX);
-    char word[NEAREST_WORD_MAX + 1];
-    CSTR_COPY_UNTIL(word, name, ".");
-    struct nearest nearest;
-    nearest_init(&nearest, word);
+    size_t n = 0;
     for (size_t i = 0; i < N_ROWS; i++)
         if (!is_prefix_row(&label_rows[i]))
-            nearest_offer(&nearest, label_rows[i].name);
+            out[n++] = label_rows[i].name;
+    ATTRIBUTE_FOREACH (id)
+        if (has_generic_label(id))
+            out[n++] = attribute_table[id].option;
+    return n;
+}
+
+static const char *key_placeholder(const char *name)
+{
+    ATTRIBUTE_FOREACH (id)
+        if (attribute_table[id].type == ATTR_MAP && strcmp(attribute_table[id].option, name) == 0)
+            return ".KEY";
+    return "";
+}
+
+static void warn_unknown(const char *key, struct buf *warnings)
+{
+    const char *names[NAMES_MAX];
+    size_t n_names = list_names(names);
+    char word[NEAREST_WORD_MAX + 1];
+    CSTR_COPY_UNTIL(word, key + strlen(PREFIX), ".");
+    struct nearest nearest;
+    nearest_init(&nearest, word);
+    for (size_t i = 0; i < n_names; i++)
+        nearest_offer(&nearest, names[i]);
 
     buf_printf(warnings, "unknown label %.*s is ignored; ", shown_len(key), key);
-    if (nearest_best(&nearest) != NULL)
-        buf_printf(warnings, "did you mean " PREFIX "%s?\n", nearest_best(&nearest));
-    else
-        buf_puts(warnings, "the labels are service, id, port, tags, weight, network, address, check, renew-timeout "
-                           "and ignore\n");
+    const char *best = nearest_best(&nearest);
+    if (best != NULL) {
+        buf_printf(warnings, "did you mean " PREFIX "%s%s?\n", best, key_placeholder(best));
+        return;
+    }
+    buf_puts(warnings, "the labels are");
+    for (size_t i = 0; i < n_names; i++)
+        buf_printf(warnings, " %s%s%c", names[i], key_placeholder(names[i]), i + 1 < n_names ? ',' : '\n');
 }
 
 /* ── the labels of a container ── */
@@ -284,15 +353,17 @@ static int read_own(json_t *labels, const json_t *inherited, struct labels *out,
             continue;
         }
 
+        struct label_attribute attribute = {0};
         const struct label_row *row = find_row(key + strlen(PREFIX));
-        if (row == NULL) {
+        if (row == NULL && !find_attribute(key + strlen(PREFIX), &attribute)) {
             if (n_warnings++ < WARNINGS_MAX)
                 warn_unknown(key, warnings);
             continue;
         }
 
         (*n_own)++;
-        int rc = row->read(out, key, unwrapped(out, json_string_value(value)), e);
+        attribute.value = unwrapped(out, json_string_value(value));
+        int rc = row != NULL ? row->read(out, key, attribute.value, e) : read_attribute(out, key, attribute, e);
         if (rc != 0)
             return rc;
     }

@@ -8,7 +8,8 @@
 #include "base/buf.h"
 #include "model/spec/spec.h"
 
-#define LABELS_LIST_MAX 64 /* tags, named ports or checks. spec_new applies the server's limits. */
+#define LABELS_LIST_MAX       64  /* tags, named ports or checks. spec_new applies the server's limits. */
+#define LABELS_ATTRIBUTES_MAX 192 /* metadata and all other attributes together */
 
 struct container_port {
     uint16_t number; /* 0 for no port */
@@ -24,17 +25,24 @@ struct label_check {
     const char *key, *spec;
 };
 
+/* A value for attribute_add. */
+struct label_attribute {
+    enum attribute_id id;
+    const char *key, *value;
+};
+
 /* The strings point into the labels or into `strings`. An absent label is NULL. */
 struct labels {
     const char *service; /* NULL if the container is not to be registered */
     const char *project; /* the Compose project, if `service` comes from Compose */
-    const char *id, *weight, *network, *address, *renew_timeout;
+    const char *id, *network, *address;
     bool has_port;
     struct container_port port;
     struct label_port ports[LABELS_LIST_MAX];
     struct label_check checks[LABELS_LIST_MAX];
     const char *tags[LABELS_LIST_MAX + 1]; /* The project is one more. */
-    size_t n_ports, n_checks, n_tags;
+    struct label_attribute attributes[LABELS_ATTRIBUTES_MAX];
+    size_t n_ports, n_checks, n_tags, n_attributes;
     struct arena strings;
 };
 

@@ -105,13 +105,11 @@ static int build_spec(const json_t *container, const struct labels *l, const str
         ports[n_ports++] = (struct port_input){.name = l->ports[i].name, .number = numbers[i]};
     }
 
-    const struct spec_input input = {
+    struct spec_input input = {
         .id = id,
         .stated_id = l->id,
         .address = ep->address,
         .port = port,
-        .weight = l->weight,
-        .renew_timeout = l->renew_timeout,
         .tags = l->tags,
         .n_tags = l->n_tags,
         .ports = ports,
@@ -119,6 +117,12 @@ static int build_spec(const json_t *container, const struct labels *l, const str
         .checks = checks,
         .n_checks = l->n_checks,
     };
+
+    struct meta meta[LABELS_ATTRIBUTES_MAX];
+    struct region_input region_addresses[LABELS_ATTRIBUTES_MAX];
+    const struct attribute_lists lists = {.meta = meta, .region_addresses = region_addresses};
+    for (size_t i = 0; i < l->n_attributes; i++)
+        attribute_add(&input, &lists, l->attributes[i].id, l->attributes[i].key, l->attributes[i].value);
     return spec_new(&input, &spec_default_limits, out, e);
 }
 

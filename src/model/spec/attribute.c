@@ -12,15 +12,16 @@
 #include "base/text/number.h"
 #include "model/spec/spec.h"
 
-#define ONE(KEYWORD, field, syntax, option, placeholder, help, ...)                                                    \
+#define ONE(KEYWORD, field, syntax, option_name, placeholder, help, ...)                                               \
     {.keyword = #KEYWORD,                                                                                              \
      .name = #field,                                                                                                   \
      .usage = syntax,                                                                                                  \
+     .option = option_name,                                                                                            \
      .stored_as = #field,                                                                                              \
      .input = offsetof(struct spec_input, field),                                                                      \
      __VA_ARGS__},
-#define MANY(KEYWORD, field, syntax, option, placeholder, help, ...)                                                   \
-    {.keyword = #KEYWORD, .name = #field, .usage = syntax, .is_repeatable = true, __VA_ARGS__},
+#define MANY(KEYWORD, field, syntax, option_name, placeholder, help, ...)                                              \
+    {.keyword = #KEYWORD, .name = #field, .usage = syntax, .option = option_name, .is_repeatable = true, __VA_ARGS__},
 
 const struct attribute attribute_table[N_REGISTER_OPTIONS] = {ALL_OPTIONS(ONE, MANY)};
 

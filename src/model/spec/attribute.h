@@ -1,6 +1,7 @@
 /* Defines the attributes that an instance can register with, such as tags, ports and checks, in one table. The table
- * drives REGISTER and its help, validation, comparison, LIST, the stores, the HTTP API, service files and the client. A
- * new number, string or flag is one more row at its end. It takes memory only in the instances that set it. */
+ * drives REGISTER and its help, validation, comparison, LIST, the stores, the HTTP API, service files, the labels of
+ * containers and the client. A new number, string or flag is one more row at its end. It takes memory only in the
+ * instances that set it. */
 #ifndef MODEL_SPEC_ATTRIBUTE_H
 #define MODEL_SPEC_ATTRIBUTE_H
 
@@ -41,7 +42,7 @@
  *     the keyword of REGISTER, which also names the constant ATTRIBUTE_<keyword>
  *     the name in LIST, JSON, service files and struct spec_input
  *     the usage in HELP REGISTER
- *     the client's option, the placeholder for its value (NULL for a flag), and its help
+ *     the client's option and the container's label, the placeholder for its value (NULL for a flag), and its help
  *     further members of struct attribute */
 /* clang-format off */
 #define ATTRIBUTE_TABLE(ONE, MANY) \
@@ -60,36 +61,38 @@
         .type = ATTR_LIST, .stored_as = "check") \
     ONE(AUTHOR, author, "AUTHOR admin|local:token|remote:token", "author", "AUTHOR", \
         "restrict the checks as for the client admin, local:TOKEN or remote:TOKEN (default: set by the server)", \
-        .type = ATTR_STRING, .validate = author_check) \
+        .type = ATTR_STRING, .validate = author_check, .is_provenance = true) \
     ONE(REGION, region, "REGION name", "region", "REGION", "region of the instance; clients prefer their own region", \
         .type = ATTR_STRING, .validate = region_name_check, .is_folded = true) \
     MANY(ADDR, region_addresses, "ADDR region address", "addr", "REGION=ADDRESS", \
         "address to return to clients in REGION, for example a NAT address; repeatable", \
         .type = ATTR_MAP, .stored_as = "addr", .separator = " ") \
     ONE(NODE, node, "NODE name", "node", "NAME", "cluster node of the instance (default: set by the server)", \
-        .type = ATTR_STRING, .validate = node_name_check) \
+        .type = ATTR_STRING, .validate = node_name_check, .is_provenance = true) \
     ONE(BOUND, bound, "BOUND", "bound", NULL, "fail together with the node instead of moving to another", \
-        .type = ATTR_FLAG) \
+        .type = ATTR_FLAG, .is_provenance = true) \
     ONE(CLIENT, client, "CLIENT address", "client", "ADDRESS", "remote Consul client that registered the instance", \
-        .type = ATTR_STRING, .max = IP_ADDRESS_TEXT_MAX - 1) \
+        .type = ATTR_STRING, .max = IP_ADDRESS_TEXT_MAX - 1, .is_provenance = true) \
     ONE(RENEW_TIMEOUT, renew_timeout, "RENEW_TIMEOUT duration", "renew-timeout", "DURATION", \
         "count the client as silent after this time without a renewal; 0 is off (default: 10 for run and --keep)", \
         .type = ATTR_NUMBER, .max = RENEW_TIMEOUT_LIMIT_S, .is_duration = true) \
     ONE(OWN_ADDRESS, own_address, "OWN_ADDRESS", "own-address", NULL, \
-        "if bound, be critical while the node lacks the address (default: set by the server)", .type = ATTR_FLAG) \
+        "if bound, be critical while the node lacks the address (default: set by the server)", \
+        .type = ATTR_FLAG, .is_provenance = true) \
     ONE(SOURCE, source, "SOURCE text", "source", "TEXT", "what defines the instance, such as a file or a container", \
-        .type = ATTR_STRING, .max = SOURCE_MAX) \
+        .type = ATTR_STRING, .max = SOURCE_MAX, .is_provenance = true) \
     ONE(HOLDER, holder, "HOLDER name", "holder", "NAME", \
         "identifies the client that renews the lease (default: a unique name for run and --keep)", \
-        .type = ATTR_STRING, .max = HOLDER_MAX) \
+        .type = ATTR_STRING, .max = HOLDER_MAX, .is_provenance = true) \
     ONE(HOST_NAME, host_name, "HOST_NAME name", "host-name", "NAME", \
         "the instance's node in Consul's API (default: set by the agent)", \
-        .type = ATTR_STRING, .validate = node_name_check) \
+        .type = ATTR_STRING, .validate = node_name_check, .is_provenance = true) \
     ONE(HOST_ADDRESS, host_address, "HOST_ADDRESS address", "host-address", "ADDRESS", \
-        "the address of that node (default: the instance's)", .type = ATTR_STRING, .max = HOST_NAME_LEN_MAX) \
+        "the address of that node (default: the instance's)", \
+        .type = ATTR_STRING, .max = HOST_NAME_LEN_MAX, .is_provenance = true) \
     ONE(STATED_ID, stated_id, "STATED_ID id", "stated-id", "ID", \
         "a second ID for DNS, which instances can share (default: set by the agent)", \
-        .type = ATTR_STRING, .validate = instance_id_check, .is_folded = true)
+        .type = ATTR_STRING, .validate = instance_id_check, .is_folded = true, .is_provenance = true)
 
 /* Attributes that only the server sets. They are stored, but no interface accepts them. */
 #define INTERNAL_ATTRIBUTES(ONE) \
@@ -126,7 +129,7 @@ _Static_assert(N_REGISTER_OPTIONS <= 32, "sets of attributes are 32-bit masks");
 enum attribute_type { ATTR_NUMBER, ATTR_STRING, ATTR_FLAG, ATTR_LIST, ATTR_MAP };
 
 struct attribute {
-    const char *keyword, *name, *usage;
+    const char *keyword, *name, *usage, *option;
     const char *stored_as;                            /* Keyword in the storage format (spec_text.h). */
     const char *separator;                            /* Separates a map's key and value in the storage format. */
     int (*validate)(const char *text, struct err *e); /* For strings. If NULL, 1 to `max` printable bytes are valid. */
@@ -136,9 +139,10 @@ struct attribute {
     /* Offset of its uint16_t member in struct instance_spec, or 0 if it has none. Stores give such members a column. */
     uint16_t member;
     bool is_repeatable, is_internal;
-    bool is_hidden; /* No interface shows it. */
-    bool is_folded; /* the string is normalized by label_fold */
-    bool is_duration; /* The number counts seconds, and may be written like 1m30s. */
+    bool is_hidden;     /* No interface shows it. */
+    bool is_folded;     /* the string is normalized by label_fold */
+    bool is_duration;   /* The number counts seconds, and may be written like 1m30s. */
+    bool is_provenance; /* It says who has registered the instance, or from where. No label may set it. */
 };
 extern const struct attribute attribute_table[N_REGISTER_OPTIONS];
 

@@ -1,6 +1,7 @@
 """The agent registers the containers of a fake engine. `make check-agent` repeats the essentials with real engines."""
 
 import contextlib
+import json
 import os
 import random
 import re
@@ -566,6 +567,33 @@ def test_a_label_sets_the_renew_timeout(host):
     host.start_agent()
     host.wait_served(*timeouts)
     assert {container: host.listed(container)[0]["renew_timeout"] for container in timeouts} == timeouts
+
+
+def test_labels_set_the_attributes_of_other_interfaces(host):
+    labels = {"priority": "1", "region": "EU", "meta.commit": '"4f2a9c1"', "meta.a.b": "", "addr.office": "203.0.113.7"}
+    active = host.engine.run("active", WEB)
+    standby = host.engine.run("standby", {**WEB, **{f"rollcall.{key}": value for key, value in labels.items()}})
+    host.start_agent()
+    host.wait_served(active, standby)
+    assert host.server.query_records(host.server.name("web"), "A") == [active.address]
+    instance, = (i for i in json.loads(host.server.cli("ls", "web", "--json").stdout) if i["priority"] == 1)
+    assert (instance["region"], instance["region_addresses"]) == ("eu", {"office": "203.0.113.7"})
+    assert instance["meta"] == {"commit": "4f2a9c1", "a.b": ""}
+    assert not host.log_lines("level=warn")
+
+
+def test_labels_cannot_pose_as_another_registrar(host):
+    names = ("author", "node", "bound", "client", "own-address", "source", "holder", "host-name", "host-address",
+             "stated-id", "keeper", "ttl")
+    posers = [host.engine.run(name, {**WEB, f"rollcall.{name}": "admin"}) for name in names]
+    invalid = {"meta.consul-id": "db", "meta.etcd-key": "/db", "meta.rollcall-port-check": "off", "priority": "high"}
+    for key, value in invalid.items():
+        host.engine.run(key, {**WEB, f"rollcall.{key}": value})
+    host.start_agent()
+    host.wait_served(*posers)
+    host.agent.wait_log("event=container_rejected", len(invalid))
+    for name in names:
+        assert host.log_lines(f"unknown label rollcall.{name} is ignored")
 
 
 def test_bad_labels_are_reported_once_and_harm_no_other_container(host):

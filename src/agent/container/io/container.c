@@ -23,6 +23,7 @@
 #include "base/text/cstr.h"
 #include "base/text/typed.h"
 #include "base/xalloc.h"
+#include "control/health/io/port_check.h"
 
 #define INSPECTIONS_MAX       8 /* at a time, so that a few locked containers do not delay the others */
 #define SERVERS_MAX           4096
@@ -467,6 +468,13 @@ static void translate(struct container *c, const struct inspection *i)
     spec_unref(c->translation.spec);
     int rc = c->state.is_running ? container_translate(&in, &c->translation, &warnings, &e)
                                  : container_translate_exited(&in, &c->translation, &warnings, &e);
+    if (c->translation.spec != NULL)
+        rc = port_check_verify_option(spec_meta(c->translation.spec, PORT_CHECK_KEY), &e);
+    if (rc != 0) {
+        spec_unref(c->translation.spec);
+        c->translation.spec = NULL;
+    }
+
     report(c, buf_cstr(&warnings), rc != 0 ? e.text : NULL);
     if (c->translation.spec == NULL) /* The warning that decides comes last. */
         set_skip_reason(c, rc != 0 ? e.text : cut_last_line(&warnings));
