@@ -3,7 +3,7 @@
  * The engines differ in how they report a stop and a change of health:
  *
  *            Docker                               Podman
- *   stop     a `kill` event, replayed for 60 s    no event; the state is `stopping`
+ *   stop     a `kill` event, replayed for 60 s    no event; the state is `stopping`, or `running` without Running
  *   health   an event on each change              an event after each probe, before the result is stored
  *   listing  has the health                       lacks it, so a second one asks for the unhealthy containers */
 #include "agent/container/api.h"
@@ -202,9 +202,11 @@ struct api_state api_read_state(const json_t *container)
     const json_t *config = json_object_get(container, "Config");
     const char *status = object_text(state, "Status");
     const char *policy = object_text(object_child(container, "HostConfig", "RestartPolicy"), "Name");
+    bool is_called_running = strcmp(status, "running") == 0;
+    bool hides_stop = is_called_running && json_is_false(json_object_get(state, "Running")); /* since Podman 5.6 */
     struct api_state out = {
         .is_paused = strcmp(status, "paused") == 0,
-        .is_stopping = strcmp(status, "stopping") == 0,
+        .is_stopping = strcmp(status, "stopping") == 0 || hides_stop,
         .is_restarting = strcmp(status, "restarting") == 0,
         /* Docker says "dead" if the removal has ended during the inspection, or has failed. */
         .is_removing = strcmp(status, "removing") == 0 || strcmp(status, "dead") == 0,
@@ -217,7 +219,7 @@ struct api_state api_read_state(const json_t *container)
     };
 
     /* State.Running is true while Docker waits to restart a container, and false while Podman stops one. */
-    out.is_running = strcmp(status, "running") == 0 || out.is_paused || out.is_stopping;
+    out.is_running = is_called_running || out.is_paused || out.is_stopping;
     out.is_waiting = strcmp(status, "created") == 0 && out.exit_status == 0;
     if (out.stop_signal == 0)
         out.stop_signal = API_SIGTERM;

@@ -161,6 +161,8 @@ class FakeContainer:
         out["State"].update(Status=self.status, Running=self.status in ("running", "paused", "restarting"),
                             Paused=self.status == "paused", Restarting=self.status == "restarting",
                             ExitCode=self.exit_code, StartedAt=started.strftime("%Y-%m-%dT%H:%M:%S.%fZ"))
+        if self.status == "stopping" and self.engine.flavor == "podman-5":
+            out["State"]["Status"] = "running"
         out["State"]["Health"]["Status"] = self.health or ""
         if self.health is None and self.engine.flavor != "podman":
             del out["State"]["Health"]

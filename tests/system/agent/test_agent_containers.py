@@ -69,6 +69,19 @@ def test_life_of_a_container(host):
     assert not host.log_lines("level=warn") and not host.log_lines("level=error")
 
 
+@pytest.mark.parametrize("flavor", ["podman", "podman-5"])
+def test_a_slow_stop_by_podman_is_a_drain(host):
+    serving, closing, broken = (host.engine.run(name, WEB) for name in ("serving", "closing", "broken"))
+    host.start_agent()
+    host.wait_served(serving, closing, broken)
+    serving.begin_stop()
+    closing.begin_stop()
+    closing.close_port()
+    broken.close_port()
+    for container, state in (serving, "draining"), (closing, "draining"), (broken, "critical"):
+        host.wait_state(container, state)
+
+
 # The signals that the engine sends, the status of the container and of its process, and whether that is a crash.
 EXITS = {
     "docker-1.52": [("", "exited", 1, True), ("", "restarting", 139, True), ("", "exited", 137, True),
