@@ -273,8 +273,15 @@ bool api_has_address(const json_t *network)
            inet_pton(AF_INET6, object_text(network, "GlobalIPv6Address"), &bytes) == 1;
 }
 
+bool api_is_swarm_task(const json_t *container)
+{
+    return json_object_get(object_child(container, "Config", "Labels"), "com.docker.swarm.task.id") != NULL;
+}
+
 enum api_reach api_network_reach(const json_t *network, bool is_ipv6, struct api_version version)
 {
+    if (json_is_true(json_object_get(network, "Ingress"))) /* Its name says nothing, because anyone can choose that. */
+        return API_REACH_MESH;
     if (strcmp(object_text(network, "Driver"), "bridge") != 0)
         return API_REACH_ALL;
     if (json_is_true(json_object_get(network, "Internal")))

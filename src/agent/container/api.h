@@ -83,8 +83,15 @@ double api_provider_restarted_s(const json_t *container, const json_t *provider)
 /* Reads a member of NetworkSettings.Networks. */
 bool api_has_address(const json_t *network);
 
+bool api_is_swarm_task(const json_t *container);
+
 /* The ports that other hosts can reach at a container's own address. */
-enum api_reach { API_REACH_NONE, API_REACH_PUBLISHED, API_REACH_ALL };
+enum api_reach {
+    API_REACH_NONE,
+    API_REACH_PUBLISHED,
+    API_REACH_ALL,
+    API_REACH_MESH, /* Not even its own host reaches any, because the network carries only Swarm's routing mesh. */
+};
 /* Reads GET /networks/ID, for the addresses of one family. */
 enum api_reach api_network_reach(const json_t *network, bool is_ipv6, struct api_version version);
 

@@ -20,6 +20,8 @@
 #include "base/text/cstr.h"
 
 #define PORT_KEY_SIZE sizeof("65535/tcp")
+#define PROXY_ADVICE  "behind this host's proxy, set rollcall.address=host and rollcall.port=0"
+#define MESH_ADVICE   "publish its port with mode=host, as in --publish mode=host,published=8080,target=80"
 
 struct port_binding {
     char address[IP_ADDRESS_TEXT_MAX]; /* may be SOURCE_HOST_ADDRESS */
@@ -231,11 +233,24 @@ static bool is_first_network(const json_t *provider, const char *name)
     return strcmp(name, mode) == 0;
 }
 
+/* `network` is a member of NetworkSettings.Networks. */
+static enum api_reach reach_of(const json_t *network, bool is_ipv6, const struct agent_location *agent)
+{
+    const json_t *families = json_object_get(agent->reach, object_text(network, "NetworkID"));
+    return families != NULL ? (enum api_reach)json_integer_value(json_array_get(families, is_ipv6)) : API_REACH_ALL;
+}
+
+static bool is_ingress(const json_t *provider, const char *name, const struct agent_location *agent)
+{
+    const json_t *network = json_object_get(object_child(provider, "NetworkSettings", "Networks"), name);
+    return reach_of(network, false, agent) == API_REACH_MESH;
+}
+
 /* Each penalty outweighs all smaller ones together. */
 enum network_penalty {
     NETWORK_NOT_FIRST = 1,
-    NETWORK_INGRESS = 2, /* It carries only Swarm's routing mesh. */
-    NETWORK_WITHOUT_AGENT = 4,
+    NETWORK_WITHOUT_AGENT = 2,
+    NETWORK_INGRESS = 4,
 };
 
 static unsigned network_rank(const json_t *provider, const char *name, const struct agent_location *agent)
@@ -243,7 +258,7 @@ static unsigned network_rank(const json_t *provider, const char *name, const str
     unsigned rank = 0;
     if (json_object_get(agent->networks, name) == NULL)
         rank += NETWORK_WITHOUT_AGENT;
-    if (strcmp(name, "ingress") == 0)
+    if (is_ingress(provider, name, agent))
         rank += NETWORK_INGRESS;
     if (!is_first_network(provider, name))
         rank += NETWORK_NOT_FIRST;
@@ -299,8 +314,7 @@ static bool is_routed(const json_t *provider, struct container_port port, bool i
 static const char *routable_address(const struct translation_input *in, const json_t *network,
                                     struct container_port port, bool is_ipv6)
 {
-    const json_t *families = json_object_get(in->agent.routable, object_text(network, "NetworkID"));
-    json_int_t reach = families != NULL ? json_integer_value(json_array_get(families, is_ipv6)) : API_REACH_ALL;
+    enum api_reach reach = in->agent.is_routable_only ? reach_of(network, is_ipv6, &in->agent) : API_REACH_ALL;
     bool is_open = reach == API_REACH_ALL || (reach == API_REACH_PUBLISHED && is_routed(in->provider, port, is_ipv6));
     const char *address = object_text(network, is_ipv6 ? "GlobalIPv6Address" : "IPAddress");
     return is_open && is_ip_address(is_ipv6 ? AF_INET6 : AF_INET, address) ? address : "";
@@ -338,11 +352,11 @@ static void use_routable_network(const struct translation_input *in, const struc
     const char *name;
     const json_t *network;
     json_object_foreach (networks, name, network) /* Probes stay on the bridge: a host cannot reach its own macvlan. */
-        if (strcmp(name, "ingress") != 0 && use_routable_addresses(in, l, network, ep, warnings))
+        if (use_routable_addresses(in, l, network, ep, warnings))
             return;
     buf_printf(warnings,
                "the container is not registered, because other hosts cannot reach it at its bridge address %s; "
-               "publish its port on more than loopback, or set rollcall.address=container\n",
+               "publish its port on more than loopback, or set rollcall.address=container; " PROXY_ADVICE "\n",
                ep->probe_address);
 }
 
@@ -444,7 +458,7 @@ static int reject_unpublished(const struct endpoint *ep, const struct agent_loca
                        "agent --address");
     return err_set(e, ERR_BADARG,
                    "label rollcall.address=host: port %u is not published on an address that other hosts can reach; "
-                   "publish it, or remove the label",
+                   "publish it, or remove the label; behind this host's proxy, add rollcall.port=0",
                    ep->inner.number);
 }
 
@@ -474,8 +488,12 @@ static int choose_on_own_network(const struct translation_input *in, const struc
         return 0;
     }
 
+    bool has_only_ingress = network != NULL && l->network == NULL && is_ingress(provider, network, agent);
     use_inner_ports(l, ep);
     if (label_is(l->address, "host")) {
+        if (ep->inner.number != 0 && has_only_ingress)
+            return err_set(e, ERR_BADARG,
+                           "label rollcall.address=host: Swarm's routing mesh hides the port; " MESH_ADVICE);
         if (ep->inner.number != 0 || agent->is_host_unknown)
             return reject_unpublished(ep, agent, e);
         use_published_ports(provider, l, agent, &(struct port_binding){.address = SOURCE_HOST_ADDRESS}, ep, warnings);
@@ -484,7 +502,15 @@ static int choose_on_own_network(const struct translation_input *in, const struc
     if (network == NULL && !has_explicit_address(l))
         return err_set(e, ERR_BADARG,
                        "the container has neither an address nor a port that other hosts can reach; "
-                       "connect it to a network, or publish its port on more than loopback");
+                       "connect it to a network, or publish its port on more than loopback; " PROXY_ADVICE);
+
+    if (has_only_ingress && !has_explicit_address(l)) {
+        buf_printf(warnings,
+                   "no host can reach it at %s on Swarm's ingress network, so it is not registered; " MESH_ADVICE "\n",
+                   ep->probe_address);
+        ep->address[0] = '\0';
+        return 0;
+    }
 
     bool is_requested = l->address != NULL || l->network != NULL;
     if (!is_requested)
@@ -501,7 +527,7 @@ static int choose_on_own_network(const struct translation_input *in, const struc
     else if (!is_intended)
         buf_printf(warnings,
                    "port %u is published only on loopback, so the container's address is registered; publish it on "
-                   "another address, or set rollcall.address=container\n",
+                   "another address, or set rollcall.address=container; " PROXY_ADVICE "\n",
                    ep->inner.number);
     return 0;
 }

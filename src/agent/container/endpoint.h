@@ -11,7 +11,8 @@ struct agent_location {
     bool is_host_unknown;      /* `host_address` is that of the agent's container, and not the host's. */
     bool is_address_chosen;    /* `host_address` is the agent's choice, and not the operator's. */
     json_t *networks;          /* NetworkSettings.Networks of the agent's container, or NULL */
-    json_t *routable;          /* With --routable-only, api_network_reach as [IPv4, IPv6] by network ID; else NULL. */
+    json_t *reach; /* api_network_reach as [IPv4, IPv6] by network ID. A network that it lacks is open to all. */
+    bool is_routable_only;
 };
 
 #define PORT_CHOICES_MAX 16

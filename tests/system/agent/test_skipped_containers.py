@@ -133,6 +133,36 @@ def test_only_reachable_addresses_are_served(host, network, served):
     assert bool(host.listed(containers["unpublished"])) == ("unpublished" in served)
 
 
+@pytest.mark.parametrize("options", [(), ("--routable-only",)], ids=["default", "routable-only"])
+@pytest.mark.parametrize("is_ingress", [True, False], ids=["ingress", "overlay"])
+def test_swarms_ingress_address_is_withheld(host, options, is_ingress):
+    host.engine.network.update(Driver="overlay", Ingress=is_ingress)
+    labels = {**WEB, "com.docker.swarm.task.id": "ou5ln0xhyyl1"}
+    task = host.engine.run("task", labels)
+    host.engine.run("mode-host", labels, published=("0.0.0.0", 8080))
+    host.start_agent(*options)
+    if is_ingress:
+        wait_skipped(host, "task")
+        assert "mode=host" in skipped(host.server)["task"]["reason"]
+    expected = [(HOST, 8080)] if is_ingress else [(HOST, 8080), (task.address, task.port)]
+    wait_until(lambda: host.served() == expected)
+
+
+def test_the_advice_for_a_container_behind_a_proxy_works(host):
+    loopback = {"published": ("127.0.0.1", 8080)}
+    host.engine.run("bridged", WEB)
+    host.engine.run("loopback", WEB, **loopback)
+    host.engine.run("rootless", WEB, address="", **loopback)
+    host.engine.run("halfway", {**WEB, "rollcall.address": "host"})
+    host.start_agent("--routable-only")
+    wait_skipped(host, "bridged", "loopback", "rootless", "halfway")
+    for name, row in skipped(host.server).items():
+        assert "rollcall.address=host" in row["reason"] and row["reason"].endswith("rollcall.port=0"), name
+
+    host.engine.run("proxied", {**WEB, "rollcall.address": "host", "rollcall.port": "0"}, **loopback)
+    wait_until(lambda: host.server.query_records(host.server.name("web"), "A") == [HOST])
+
+
 # ── reasons ──
 
 def test_the_commands_give_the_reason_for_each_skipped_container(host):

@@ -91,7 +91,7 @@ static void report(struct container *c, const char *warnings, const char *error)
         return;
     c->problems_hash = hash;
     for (const char *at = warnings; *at != '\0'; at += strspn(at, "\n")) {
-        char line[ERR_TEXT_MAX];
+        char line[CONTAINER_MESSAGE_SIZE];
         size_t len = strcspn(at, "\n");
         CSTR_COPY_N(line, at, len);
         log_event(LOG_LEVEL_WARN, "container_warning", "container", c->name, "reason", line, NULL);
@@ -460,7 +460,8 @@ static void translate(struct container *c, const struct inspection *i)
                   .is_host_unknown = t->own_networks != NULL && !t->options.has_address,
                   .is_address_chosen = !t->options.has_address,
                   .networks = t->own_networks,
-                  .routable = i->routable},
+                  .reach = i->reach,
+                  .is_routable_only = t->options.routable_only},
     };
 
     struct buf warnings = {0};
@@ -606,14 +607,15 @@ static void start_inspection(struct container *c)
     struct container_table *t = c->table;
     c->is_stale = false;
     c->has_exited = false;
-    if (t->options.routable_only && t->routable == NULL)
-        t->routable = xcheck(json_object());
+    if (t->reach == NULL)
+        t->reach = xcheck(json_object());
     c->inspection = (struct inspection){
         .engine = c->engine,
         .uses_compose = t->options.compose,
         .images = !t->options.image_labels && c->inherited == NULL ? &t->images : NULL,
         .may_have_crashed = c->is_unseen,
-        .routable = json_incref(t->routable),
+        .is_routable_only = t->options.routable_only,
+        .reach = json_incref(t->reach),
         .fallback = json_incref(c->exit_record),
         .done = on_inspected,
     };

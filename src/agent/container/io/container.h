@@ -11,7 +11,8 @@
 #include "base/map.h"
 #include "platform/net/hostnet/hostnet.h"
 
-#define CONTAINERS_MAX 4096 /* with relevant labels, of all engines together */
+#define CONTAINERS_MAX         4096 /* with relevant labels, of all engines together */
+#define CONTAINER_MESSAGE_SIZE 400
 
 struct container_table {
     struct ev_loop *loop;
@@ -19,7 +20,7 @@ struct container_table {
     struct containers_options options; /* without `engines` */
     json_t *own_networks;              /* of the container in which the agent runs, or NULL */
     json_t *servers;                   /* has a key for each service with a container that has listened, or is NULL */
-    json_t *routable;                  /* agent_location.routable, for the inspections since the last listing */
+    json_t *reach;                     /* agent_location.reach, for the inspections since the last listing */
 
     char host_address[ADDRESS_TEXT_MAX]; /* see struct agent_location */
     struct hostnet_ip route;             /* its route_address, which may be absent */
@@ -66,7 +67,7 @@ struct container {
     bool may_work;                            /* by the state that a failed inspection has still shown */
     bool has_labels;                          /* It asks to be registered. */
     char service_label[SERVICE_NAME_MAX + 1]; /* labels_claimed_service */
-    char skip_reason[ERR_TEXT_MAX];           /* why it has no instance although it has labels, or "" */
+    char skip_reason[CONTAINER_MESSAGE_SIZE]; /* why it has no instance although it has labels, or "" */
 
     struct api_state state; /* at the last inspection, but with the status of a later exit */
     struct translation translation;

@@ -219,8 +219,8 @@ static void on_listed(void *arg, struct engine_link *engine)
     if (all->interfaces != NULL)
         freeifaddrs(all->interfaces);
     all->interfaces = NULL;
-    json_decref(all->table.routable); /* With Podman, a new network may have the ID of a removed one. */
-    all->table.routable = NULL;
+    json_decref(all->table.reach); /* With Podman, a new network may have the ID of a removed one. */
+    all->table.reach = NULL;
     /* The first listing may precede the engine's record that the agent's own container has started. */
     if (engine->n_listings > 1)
         all->seeks_own_container = false;
@@ -379,7 +379,7 @@ void containers_free(struct container_source *all)
     ev_timer_stop(all->table.loop, &all->wakeup);
     curl_loop_free(all->curl);
     json_decref(all->table.own_networks);
-    json_decref(all->table.routable);
+    json_decref(all->table.reach);
     json_decref(all->table.servers);
     known_images_fini(&all->table.images);
     if (all->interfaces != NULL)

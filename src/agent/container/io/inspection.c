@@ -40,17 +40,17 @@ static bool is_valid_name(const char *name)
     return name[0] != '\0' && name[strspn(name, NAME_CHARS)] == '\0' && strstr(name, "../") == NULL;
 }
 
-/* Returns the ID of one of the container's networks that i->routable lacks, or NULL. Podman also lists modes such as
+/* Returns the ID of one of the container's networks that i->reach lacks, or NULL. Podman also lists modes such as
  * `host` and `pasta`, which have no address and cannot be looked up. */
 static const char *find_unknown_network(const struct inspection *i, const json_t *container)
 {
-    if (i->routable == NULL)
+    if (!i->is_routable_only && !api_is_swarm_task(container))
         return NULL;
     const char *name;
     const json_t *network;
     json_object_foreach (object_child(container, "NetworkSettings", "Networks"), name, network) {
         const char *id = object_text(network, "NetworkID");
-        if (api_has_address(network) && is_valid_name(id) && json_object_get(i->routable, id) == NULL)
+        if (api_has_address(network) && is_valid_name(id) && json_object_get(i->reach, id) == NULL)
             return id;
     }
     return NULL;
@@ -83,7 +83,7 @@ static void keep_network(struct inspection *i, const json_t *network)
 {
     json_t *reach = json_pack("[ii]", api_network_reach(network, false, i->engine->version),
                               api_network_reach(network, true, i->engine->version));
-    if (json_object_set_new(i->routable, i->network_id, reach) != 0)
+    if (json_object_set_new(i->reach, i->network_id, reach) != 0)
         exit_out_of_memory();
 }
 
@@ -180,7 +180,7 @@ void inspection_fini(struct inspection *i)
     json_decref(i->container);
     json_decref(i->provider);
     json_decref(i->inherited);
-    json_decref(i->routable);
+    json_decref(i->reach);
     json_decref(i->fallback);
     json_decref(i->response);
     *i = (struct inspection){0};

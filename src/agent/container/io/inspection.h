@@ -18,7 +18,8 @@ struct inspection {
     bool uses_compose;
     const struct known_images *images; /* NULL if the labels of the image are not needed */
     bool may_have_crashed;             /* The container is treated as if it were running. */
-    json_t *routable; /* An owned reference to agent_location.routable, to which the networks are added. */
+    bool is_routable_only;
+    json_t *reach;    /* An owned reference to agent_location.reach, to which the networks are added if they matter. */
     json_t *fallback; /* An owned reference or NULL. It stands in for a container that no longer exists. */
     inspection_done_fn *done;
 

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "agent/container/api.h"
 #include "agent/container/registrator.h"
 #include "agent/container/translate.h"
 #include "agent/source.h"
@@ -22,6 +23,7 @@
 #define ANY_8080             "'80/tcp':[" BOUND("0.0.0.0", "8080") "," BOUND("::", "8081") "]"
 #define LOOPBACK             "'80/tcp':[" BOUND("127.0.0.1", "8080") "," BOUND("::1", "8080") "]"
 #define NETWORK(name, v4)    "'" name "':{'IPAddress':'" v4 "'}"
+#define INGRESS              "'a-mesh':{'IPAddress':'10.0.0.5','NetworkID':'mesh'}"
 #define THREE                NETWORK("shop_c", "10.3.0.2") "," NETWORK("a", "10.1.0.2") "," NETWORK("b", "10.2.0.2")
 
 /* A member that is NULL has the value of a container with WEB, the exposed port 80 and the address 172.17.0.2. */
@@ -76,7 +78,7 @@ static void check_row(const struct row *r)
     json_t *image = quoted_json("{'Config':{'Labels':{%s}}}", or_else(r->image_labels, ""));
     json_t *inherited = labels_of_image(image);
     json_t *agent_networks = quoted_json("{%s}", or_else(r->agent_networks, ""));
-    json_t *routable = r->is_routable_only ? quoted_json("{'nat':[0,0]}") : NULL;
+    json_t *reach = quoted_json("{'nat':[0,0],'mesh':[%d,%d]}", API_REACH_MESH, API_REACH_MESH);
     const struct translation_input in = {
         .container = r->guest_ports != NULL ? guest : provider,
         .provider = provider,
@@ -87,7 +89,8 @@ static void check_row(const struct row *r)
                   .route_address = r->route_address,
                   .is_host_unknown = r->agent_networks != NULL && r->host_address == NULL,
                   .networks = agent_networks,
-                  .routable = routable},
+                  .reach = reach,
+                  .is_routable_only = r->is_routable_only},
     };
     struct translation t;
     struct buf warnings, result;
@@ -106,7 +109,7 @@ static void check_row(const struct row *r)
     spec_unref(t.spec);
     buf_fini(&warnings);
     buf_fini(&result);
-    json_t *values[] = {provider, guest, image, inherited, agent_networks, routable};
+    json_t *values[] = {provider, guest, image, inherited, agent_networks, reach};
     for (size_t i = 0; i < N_OF(values); i++)
         json_decref(values[i]);
 }
@@ -319,7 +322,17 @@ static void test_networks(void **state)
         {.networks = THREE, .mode = "b", .expected = "web 10.2.0.2 80"},
         {.networks = THREE "," NETWORK("bridge", "172.17.0.2"), .expected = "web 172.17.0.2 80"},
         {.networks = THREE "," NETWORK("podman", "10.88.0.2"), .mode = "bridge", .expected = "web 10.88.0.2 80"},
-        {.networks = NETWORK("ingress", "10.0.0.5") "," NETWORK("z", "10.1.0.2"), .expected = "web 10.1.0.2 80"},
+        {.networks = INGRESS "," NETWORK("z", "10.1.0.2"), .expected = "web 10.1.0.2 80"},
+        {.networks = INGRESS "," NETWORK("z", "10.1.0.2"), .agent_networks = INGRESS, .expected = "web 10.1.0.2 80"},
+        {.networks = INGRESS, .expected = "", .warning = "mode=host"},
+        {.networks = INGRESS, .ports = ANY_8080, .expected = "web HOST 8080"},
+        {.networks = INGRESS, .labels = WEB_AND("address", "container"), .expected = "", .warning = "mode=host"},
+        {.networks = INGRESS,
+         .labels = WEB_AND("address", "host"),
+         .expected = "error: label rollcall.address=host: Swarm"},
+        {.networks = INGRESS, .labels = WEB_AND("address", "10.9.9.9"), .expected = "web 10.9.9.9 80"},
+        {.networks = INGRESS, .labels = WEB_AND("network", "a-mesh"), .expected = "web 10.0.0.5 80"},
+        {.networks = NETWORK("ingress", "10.0.0.5"), .expected = "web 10.0.0.5 80"},
         {.labels = WEB_AND("network", "b"), .networks = THREE, .ports = ANY_8080, .expected = "web 10.2.0.2 80"},
         {.labels = COMPOSE("x") "," WEB_AND("network", "c"), .networks = THREE, .expected = "web 10.3.0.2 80"},
         {.labels = WEB_AND("network", "d"),
@@ -421,7 +434,7 @@ static void test_routable_only(void **state)
         {.networks = NAT, .ports = ANY_8080, .expected = "web HOST 8080"},
         {.networks = NAT, .labels = WEB_AND("address", "container"), .expected = "web 172.17.0.2 80"},
         {.networks = NAT, .labels = WEB_AND("network", "bridge"), .expected = "web 172.17.0.2 80"},
-        {.networks = NAT "," NETWORK("ingress", "10.0.0.5") "," NETWORK("none", "") "," NETWORK("lan", "10.1.0.2"),
+        {.networks = NAT "," INGRESS "," NETWORK("none", "") "," NETWORK("lan", "10.1.0.2"),
          .labels = WEB_AND("check", "tcp://"),
          .expected = "web 10.1.0.2 80 (tcp://:80 at 172.17.0.2)"},
     };
