@@ -52,6 +52,7 @@ struct manifest {
     bool is_complete;                  /* Every source has ended a listing. */
     bool may_lack_containers;          /* No engine has been listed yet. */
     struct buf skipped;                /* see model/spec/skipped.h */
+    bool has_invalid_label;            /* One of those is skipped by mistake. */
     struct buf uninspected;            /* the short IDs of those that could not be inspected, and may work */
     struct manifest_crashes crashes;
     size_t n;

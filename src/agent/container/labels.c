@@ -353,6 +353,7 @@ static int read_own(json_t *labels, const json_t *inherited, struct labels *out,
             continue;
         }
 
+        out->has_own = true;
         struct label_attribute attribute = {0};
         const struct label_row *row = find_row(key + strlen(PREFIX));
         if (row == NULL && !find_attribute(key + strlen(PREFIX), &attribute)) {

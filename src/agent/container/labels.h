@@ -36,6 +36,7 @@ struct labels {
     const char *service; /* NULL if the container is not to be registered */
     const char *project; /* the Compose project, if `service` comes from Compose */
     const char *id, *network, *address;
+    bool has_own; /* The container itself has a label that begins with "rollcall.", and is not excluded. */
     bool has_port;
     struct container_port port;
     struct label_port ports[LABELS_LIST_MAX];

@@ -156,6 +156,7 @@ int container_translate(const struct translation_input *in, struct translation *
     int rc = labels_read(in->container, in->inherited, in->uses_compose, &l, warnings, e);
     if (rc == 0 && l.service != NULL)
         rc = translate_labels(in, &l, out, warnings, e);
+    out->is_mistake = l.has_own && (rc != 0 || l.service == NULL);
     labels_fini(&l);
     return rc;
 }

@@ -14,6 +14,7 @@ struct translation {
 
     char probe_address[IP_ADDRESS_TEXT_MAX], probe_ipv6[IP_ADDRESS_TEXT_MAX]; /* as in struct endpoint */
     struct port_choices choices;
+    bool is_mistake; /* It has labels of its own, which cannot be followed. Any other skip may be on purpose. */
     bool is_proxied; /* A proxy accepts connections there even while the container does not. */
 };
 

@@ -30,8 +30,9 @@
 #include "model/registry/host_name.h"
 #include "platform/sys/thread.h"
 
-#define SHARED_POLL_MS  200   /* how often to ask whether the server still loads the files that are left to it */
-#define DOMAINS_POLL_MS 60000 /* how often to ask for the server's domains, which a reload can change */
+#define SHARED_POLL_MS       200   /* how often to ask whether the server still loads the files that are left to it */
+#define DOMAINS_POLL_MS      60000 /* how often to ask for the server's domains, which a reload can change */
+#define FIRST_REPORT_WAIT_MS 5000
 
 /* What the event loop has for the thread. */
 struct uplink_inbox {
@@ -208,10 +209,11 @@ static enum lookup_state lookup_to_report(const struct uplink *u)
     return lookup->state;
 }
 
-/* A file that is invalid at startup counts at once, so that a restart does not end its alert. */
+/* A file or a label that is invalid at startup counts at once, so that a restart does not end its alert. */
 static bool has_lasting_invalid_file(struct uplink *u)
 {
-    if (!u->taken.has_invalid_file && client_settings_are_valid(u->options.settings)) {
+    bool has_invalid_source = u->taken.has_invalid_file || u->leases.manifest->has_invalid_label;
+    if (!has_invalid_source && client_settings_are_valid(u->options.settings)) {
         u->valid_ms = clock_mono_ms();
         return false;
     }
@@ -313,16 +315,23 @@ static void withdraw_report(struct uplink *u)
         reply_fini(&r);
 }
 
+/* The first report waits a moment for the containers, because it would otherwise end the alert about a label. */
+static bool is_report_due(const struct uplink *u, bool is_renewal)
+{
+    if (u->report_ms != 0)
+        return is_renewal;
+    return u->leases.manifest->is_complete || clock_mono_ms() >= u->connected_ms + FIRST_REPORT_WAIT_MS;
+}
+
 static int sync_leases(struct uplink *u, bool is_renewal, struct err *e)
 {
     u->has_news = false;
     int rc = lease_client_sync(u->server, e);
     if (rc != 0)
         return rc;
-    if (!is_renewal)
-        return 0;
-    note_success(u);
-    return report_host(u, e);
+    if (is_renewal)
+        note_success(u);
+    return is_report_due(u, is_renewal) ? report_host(u, e) : 0;
 }
 
 /* Does what is due. Returns 0, or an error after which to back off. */

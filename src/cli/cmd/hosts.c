@@ -28,9 +28,9 @@ static void write_row(struct screen_table *t, const struct reply *host)
         buf_printf(buf_separate(&problems, "; "), "%s has the same name", holder);
     if (fault != NULL)
         buf_puts(buf_separate(&problems, "; "), fault);
-    if (reply_field_is_true(host, "invalid_file"))
-        buf_puts(buf_separate(&problems, "; "), "a file is invalid");
     size_t n_skipped = reply_field_list(host, "skipped")->n;
+    if (reply_field_is_true(host, "invalid_file"))
+        buf_puts(buf_separate(&problems, "; "), n_skipped > 0 ? "a file or a label is invalid" : "a file is invalid");
     if (n_skipped > 0)
         buf_puts(buf_separate(&problems, "; "), n_skipped == 1 ? "a container is skipped" : "containers are skipped");
 

@@ -29,7 +29,7 @@ struct reporter {
 struct host_report {
     const char *name, *address, *version;
     enum lookup_state lookup;
-    bool has_invalid_file; /* a service file, or client.conf */
+    bool has_invalid_file; /* a service file, client.conf, or a container's label */
     const char *skipped;   /* see model/spec/skipped.h; may be NULL */
     const char *addresses; /* of its interfaces, with commas between them; may be NULL */
 };

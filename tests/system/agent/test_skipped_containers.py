@@ -200,6 +200,60 @@ def test_the_commands_give_the_reason_for_each_skipped_container(host):
     wait_skipped(host)
 
 
+def has_invalid_file(host):
+    return [h["invalid_file"] for h in json.loads(host.server.cli("hosts", "--json").stdout)] == [True]
+
+
+@pytest.mark.parametrize("labels", [{**WEB, "rollcall.port": "http"}, {**WEB, "rollcall.check": "script:reboot"},
+                                    {"rollcall.servcie": "web"}], ids=["value", "check", "key"])
+def test_a_bad_label_is_reported_like_an_invalid_file(host, labels):
+    bad = host.engine.run("bad", labels)
+    host.start_agent()
+    wait_until(lambda: has_invalid_file(host), 5)
+    assert "a file or a label is invalid" in host.server.cli("hosts").stdout
+    bad.exit()
+    wait_until(lambda: not has_invalid_file(host))
+
+
+def test_a_deliberate_skip_is_not_reported_as_invalid(host):
+    compose = {"com.docker.compose.service": "job", "com.docker.compose.oneoff": "False"}
+    host.engine.run("bridged", WEB)
+    host.engine.run("inherited", {}, image_labels={**WEB, "rollcall.port": "http"})
+    host.engine.run("offline", compose, address="")
+    host.engine.run("ignored", {**WEB, "rollcall.port": "http", "rollcall.ignore": "true"})
+    host.engine.run("later", {**WEB, "rollcall.colour": "red"}, published=("0.0.0.0", 8080))
+    host.start_agent("--routable-only", "--compose")
+    wait_skipped(host, "bridged", "inherited", "offline")
+    assert not has_invalid_file(host)
+
+
+@pytest.mark.costly
+def test_a_replacement_with_a_bad_label_raises_an_alert(host):
+    def reasons():
+        return [alert["reason"] for alert in json.loads(host.server.cli("alerts", "--json").stdout)]
+
+    old = host.engine.run("old", WEB)
+    host.start_agent()
+    host.wait_served(old)
+    old.begin_stop()
+    old.exit()
+    bad = host.engine.run("new", {**WEB, "rollcall.port": "http"})
+    reason, = wait_until(reasons, 40)
+    assert "invalid file or container label" in reason and "rollcall.port=" in host.server.doctor()
+
+    bad.unlock.clear()  # After a restart, the agent reaches the server before it knows the labels.
+    host.agent.stop()
+    host.start_agent()
+    host.agent.wait_log("event=connected")
+    assert lasts(lambda: has_invalid_file(host), 1)
+    bad.unlock.set()
+    assert lasts(lambda: has_invalid_file(host), 3)
+
+    bad.exit()
+    host.wait_served(host.engine.run("corrected", WEB))
+    wait_until(lambda: not reasons())
+
+
 def test_a_long_list_ends_with_a_count(host):
     for i in range(150):
         host.engine.run(f"web{i}", WEB)

@@ -67,8 +67,17 @@ static void set_skip_reason(struct container *c, const char *reason)
 {
     if (reason == NULL || !c->has_labels)
         reason = "";
-    c->table->has_news |= strcmp(c->skip_reason, reason) != 0;
+    if (strcmp(c->skip_reason, reason) == 0)
+        return;
+    c->table->has_news = true;
+    c->has_invalid_label = false;
     CSTR_COPY(c->skip_reason, reason);
+}
+
+static void set_invalid_label(struct container *c, const char *reason)
+{
+    set_skip_reason(c, reason);
+    c->has_invalid_label = c->skip_reason[0] != '\0';
 }
 
 /* Returns the last of the lines, without its ending, or NULL. */
@@ -182,7 +191,7 @@ static void put(struct container *c, struct lifecycle_verdict verdict, const cha
     if (source_put(c->table->source, c->id, &instance, 1, &e) != 0) {
         report(c, "", e.text);
         end_run(c);
-        set_skip_reason(c, e.text);
+        set_invalid_label(c, e.text);
     } else if (!c->is_put) {
         set_skip_reason(c, NULL);
         warn_of_conflicts(c);
@@ -444,6 +453,17 @@ static void set_exit_record(struct container *c, json_t *record)
     c->exit_record = record;
 }
 
+/* Rejects a translation whose metadata has a value that the port check does not know. */
+static int verify_port_check(struct translation *t, struct err *e)
+{
+    int rc = port_check_verify_option(spec_meta(t->spec, PORT_CHECK_KEY), e);
+    if (rc != 0) {
+        spec_unref(t->spec);
+        *t = (struct translation){.is_mistake = true};
+    }
+    return rc;
+}
+
 /* Replaces c->translation, and reports the problems. */
 static void translate(struct container *c, const struct inspection *i)
 {
@@ -470,15 +490,14 @@ static void translate(struct container *c, const struct inspection *i)
     int rc = c->state.is_running ? container_translate(&in, &c->translation, &warnings, &e)
                                  : container_translate_exited(&in, &c->translation, &warnings, &e);
     if (c->translation.spec != NULL)
-        rc = port_check_verify_option(spec_meta(c->translation.spec, PORT_CHECK_KEY), &e);
-    if (rc != 0) {
-        spec_unref(c->translation.spec);
-        c->translation.spec = NULL;
-    }
+        rc = verify_port_check(&c->translation, &e);
 
     report(c, buf_cstr(&warnings), rc != 0 ? e.text : NULL);
-    if (c->translation.spec == NULL) /* The warning that decides comes last. */
-        set_skip_reason(c, rc != 0 ? e.text : cut_last_line(&warnings));
+    const char *reason = rc != 0 ? e.text : cut_last_line(&warnings); /* The warning that decides comes last. */
+    if (c->translation.is_mistake)
+        set_invalid_label(c, reason);
+    else if (c->translation.spec == NULL)
+        set_skip_reason(c, reason);
     buf_fini(&warnings);
 }
 

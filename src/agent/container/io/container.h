@@ -68,6 +68,7 @@ struct container {
     bool has_labels;                          /* It asks to be registered. */
     char service_label[SERVICE_NAME_MAX + 1]; /* labels_claimed_service */
     char skip_reason[CONTAINER_MESSAGE_SIZE]; /* why it has no instance although it has labels, or "" */
+    bool has_invalid_label;                   /* That reason is a mistake, and raises an alert. */
 
     struct api_state state; /* at the last inspection, but with the status of a later exit */
     struct translation translation;

@@ -290,6 +290,7 @@ void containers_add_skipped(struct container_source *all, struct manifest *m)
         if (c->skip_reason[0] == '\0')
             continue;
         skipped_add(&m->skipped, c->service_label, c->name, c->skip_reason);
+        m->has_invalid_label |= c->has_invalid_label;
         if (c->retry_ms != 0 && c->may_work)
             buf_printf(&m->uninspected, "%.12s ", c->id);
     }
