@@ -115,6 +115,8 @@ libcli_a_SOURCES = \
 	src/cli/json.c \
 	src/cli/json.h \
 	src/cli/list/checks.c \
+	src/cli/list/dotted.c \
+	src/cli/list/dotted.h \
 	src/cli/list/hosts.c \
 	src/cli/list/instances.c \
 	src/cli/list/owners.c \

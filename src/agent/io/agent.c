@@ -347,6 +347,8 @@ static int dry_run(struct agent *a)
     follow_listeners(a);
     struct manifest *m = inventory_manifest(a->inventory);
     preview_write(m, a->cli.is_json, &out);
+    for (size_t i = 0; i < m->n; i++)
+        leases_warn_of_name(m->items[i].service, attribute_text(m->items[i].spec, ATTRIBUTE_SOURCE));
     verify_rights(m, &c);
     client_close(&c);
     manifest_free(m);

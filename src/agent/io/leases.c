@@ -203,8 +203,19 @@ bool leases_find_remedy(const char *error, const char *service, char out[ERR_TEX
     char token[64];
     if (sscanf(error, "NOPERM token \"%63[A-Za-z0-9._@-]", token) != 1)
         return false;
-    snprintf(out, ERR_TEXT_MAX, "on a server, run `sudo rollcall token grant %s write=%s`", token, service);
+    if (service_name_is_in_dns(service))
+        snprintf(out, ERR_TEXT_MAX, "on a server, run `sudo rollcall token grant %s write=%s`", token, service);
+    else
+        service_name_explain_dot(service, out); /* The right would not make it resolve. */
     return true;
+}
+
+void leases_warn_of_name(const char *service, const char *source)
+{
+    char reason[ERR_TEXT_MAX];
+    if (!service_name_is_in_dns(service))
+        log_event(LOG_LEVEL_WARN, "service_hidden", "service", service, "source", source, "reason",
+                  service_name_explain_dot(service, reason), NULL);
 }
 
 /* Makes one current refusal the status of the agent's unit, where `rollcall doctor` reads it. */
@@ -241,6 +252,7 @@ static void announce(const struct agent_lease *a)
     for (size_t k = 0; k < a->spec->n_checks; k++)
         has_ttl_check |= a->spec->more->checks[k].type == CHECK_TTL && !a->spec->more->checks[k].is_delegated;
     log_event(LOG_LEVEL_INFO, "registered", "service", a->service, "id", a->lease.id, "source", source_of(a), NULL);
+    leases_warn_of_name(a->service, source_of(a));
     if (!has_ttl_check)
         return;
     char remedy[ERR_TEXT_MAX];

@@ -31,5 +31,7 @@ void leases_set_manifest(struct leases *l, struct manifest *m);
 void leases_list_skipped(struct leases *l, struct buf *out);
 /* Returns true, with a sentence that has the command, if the server's error means that the token lacks a right. */
 bool leases_find_remedy(const char *error, const char *service, char out[ERR_TEXT_MAX]);
+/* Logs a warning if DNS does not serve the name of the service that `source` defines. */
+void leases_warn_of_name(const char *service, const char *source);
 
 #endif

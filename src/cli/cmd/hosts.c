@@ -6,7 +6,9 @@
 
 #include "base/xalloc.h"
 #include "cli/cmd/table.h"
+#include "cli/list/dotted.h"
 #include "client/cmdline/screen.h"
+#include "model/spec/spec.h"
 
 static int by_name_and_address(const void *a, const void *b)
 {
@@ -80,6 +82,33 @@ static void write_table(const struct reply *hosts, struct buf *out)
     free(sorted);
 }
 
+static void add_dotted(void *out, const char *service, const struct reply *instance)
+{
+    char reason[ERR_TEXT_MAX];
+    screen_text(out, reply_field_text(instance, "source", "?"));
+    buf_puts(out, ": ");
+    screen_text(out, service_name_explain_dot(service, reason));
+    buf_putc(out, '\n');
+}
+
+/* The hosts' reports lack these instances, because they are registered. */
+static int print_dotted(const struct cli *cli)
+{
+    struct packed_list services = {0};
+    struct pager list;
+    cli_list_service(cli, NULL, false, &list);
+    packed_add_all(&services, &list);
+    connection_finish(cli, &list);
+
+    struct buf out = {0};
+    buf_putc(&out, '\n');
+    dotted_each(cli, &services, add_dotted, &out);
+    packed_fini(&services);
+    if (out.len == 1)
+        buf_reset(&out);
+    return cli_print(&out);
+}
+
 int cli_cmd_hosts(struct cli *cli, struct args *a)
 {
     int status = cli_check_operands(cli, a, 0, 0);
@@ -94,6 +123,8 @@ int cli_cmd_hosts(struct cli *cli, struct args *a)
 
     const char *if_empty = is_narrow ? "no agent uses this token" : "no host runs an agent";
     status = cli_print_list(cli, (const char *const[]){"HOSTS"}, 1, if_empty, write_table);
+    if (status == CLI_OK && !cli->is_json)
+        status = print_dotted(cli);
     if (status == CLI_OK && is_narrow)
         cli_fail(CLI_OK, "this token may not see the hosts of other tokens, which needs the right read=*");
     return status;

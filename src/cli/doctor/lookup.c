@@ -19,7 +19,9 @@
 #include "base/array.h"
 #include "base/io/clock.h"
 #include "base/xalloc.h"
+#include "cli/input/service.h"
 #include "dns/test_spelling.h"
+#include "model/spec/spec.h"
 
 /* Three samples should fit in the shortest TTL, so that they see at most one change in a cache. */
 #define SAMPLE_MS  250
@@ -273,6 +275,19 @@ static void check_short_name(struct doctor *d, struct buf *expected)
                       d->service, d->domain);
 }
 
+/* DNS takes a service such as web.staging for the tag web of another, and so would `rollcall explain`. */
+static void report_no_address(struct doctor *d, const char *reason)
+{
+    char name[DOCTOR_NAME_MAX], sentence[ERR_TEXT_MAX];
+    doctor_service_label(d, name); /* The buffer has the whole name before the domain. */
+    if (d->info.len > 0 && !service_name_is_in_dns(name) && service_is_registered(d->cli, name)) {
+        doctor_report(d, DOCTOR_ERROR, "%s", service_name_explain_dot(name, sentence));
+        return;
+    }
+    buf_printf(&d->advice, "# Then: rollcall explain %s\n", d->service);
+    doctor_report(d, DOCTOR_ERROR, "rollcalld has no address for %s: %s", d->service, reason);
+}
+
 void doctor_lookup(struct doctor *d)
 {
     struct buf expected = {0};
@@ -289,8 +304,7 @@ void doctor_lookup(struct doctor *d)
 
     query_server(d, &expected, reason);
     if (expected.len <= strlen("\n")) {
-        buf_printf(&d->advice, "# Then: rollcall explain %s\n", d->service);
-        doctor_report(d, DOCTOR_ERROR, "rollcalld has no address for %s: %s", d->service, reason);
+        report_no_address(d, reason);
     } else {
         add_served(d, &expected);
         d->is_name_resolved = check_lookup(d, d->service, &expected, false);

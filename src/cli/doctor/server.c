@@ -11,6 +11,7 @@
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "cli/status/cluster_status.h"
+#include "model/spec/spec.h"
 
 #define SERVERS_ADVICE                                                                                                 \
     "On each server, run: sudo systemctl start rollcalld || sudo journalctl -u rollcalld -n 20\n"                      \
@@ -153,7 +154,7 @@ bool doctor_adopt_service(struct doctor *d, const char *name)
 }
 
 /* Sets d->service to the service with the most served instances, because it has the largest DNS response. Leaves it
- * unchanged if LIST fails or no instance is served. */
+ * unchanged if LIST fails or no instance is served. A name with a dot would test nothing. */
 static void choose_service(struct doctor *d, struct client *c)
 {
     struct pager list;
@@ -161,7 +162,7 @@ static void choose_service(struct doctor *d, struct client *c)
     pager_call(&list, c, (const char *const[]){"LIST"}, 1, 0);
     for (const struct reply *service; (service = pager_next(&list)) != NULL;) {
         int64_t served = reply_field_number(service, "served", 0);
-        if (served <= max_served)
+        if (served <= max_served || !service_name_is_in_dns(reply_field_text(service, "name", "")))
             continue;
         max_served = served;
         set_service(d, reply_field_text(service, "name", ""));

@@ -4,6 +4,8 @@
 
 #include <string.h>
 
+#include "base/text/cstr.h"
+#include "cli/list/dotted.h"
 #include "cli/list/owners.h"
 #include "cli/overrides.h"
 #include "cli/register/registration.h"
@@ -125,7 +127,7 @@ static void check_shares(struct doctor *d, const struct packed_list *services)
     }
 }
 
-/* Warns of each service that a static name keeps out of DNS. One with a dot in its name is not meant to be there. */
+/* Warns of each service that a static name keeps out of DNS. */
 static void check_hidden(struct doctor *d, const struct packed_list *services)
 {
     for (size_t i = 0; i < services->n; i++) {
@@ -138,6 +140,32 @@ static void check_hidden(struct doctor *d, const struct packed_list *services)
                       "%s from the server's zone files and reload it, or rename the service",
                       name, name);
     }
+}
+
+struct dot_warnings {
+    struct doctor *doctor;
+    char last[SERVICE_NAME_MAX + 1]; /* the service of the previous call */
+    unsigned n_services;
+};
+
+static void warn_of_dot(void *arg, const char *service, const struct reply *instance)
+{
+    struct dot_warnings *w = arg;
+    char reason[ERR_TEXT_MAX];
+    if (strcmp(service, w->last) == 0)
+        return;
+    CSTR_COPY(w->last, service);
+    if (w->n_services++ < FAILING_SERVICES_MAX)
+        doctor_report(w->doctor, DOCTOR_WARNING, "%s; it comes from %s", service_name_explain_dot(service, reason),
+                      reply_field_text(instance, "source", "?"));
+}
+
+static void check_dots(struct doctor *d, const struct packed_list *services)
+{
+    struct dot_warnings w = {.doctor = d};
+    dotted_each(d->cli, services, warn_of_dot, &w);
+    if (w.n_services > FAILING_SERVICES_MAX)
+        doctor_report(d, DOCTOR_WARNING, "`rollcall ls` shows %u more with a dot", w.n_services - FAILING_SERVICES_MAX);
 }
 
 /* Gives the spelling for URLs of the requested name or, without one, of the first service that needs it. */
@@ -177,6 +205,7 @@ void doctor_services(struct doctor *d)
     if (d->root[0] == '\0')
         check_agent(d);
     check_hidden(d, &services);
+    check_dots(d, &services);
     check_health(d, &services, requested);
     check_shares(d, &services);
     check_names(d, &services, requested);

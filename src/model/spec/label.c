@@ -111,6 +111,17 @@ bool service_name_is_in_dns(const char *name)
     return strchr(name, '.') == NULL;
 }
 
+char *service_name_explain_dot(const char *name, char out[ERR_TEXT_MAX])
+{
+    char hyphenated[SERVICE_NAME_MAX + 1];
+    snprintf(hyphenated, sizeof(hyphenated), "%s", name);
+    for (char *dot = hyphenated; (dot = strchr(dot, '.')) != NULL;)
+        *dot = '-';
+    snprintf(out, ERR_TEXT_MAX, "%.63s is not in DNS, because its name has a dot; call it %s, or use a tag", name,
+             hyphenated);
+    return out;
+}
+
 int instance_id_check(const char *id, struct err *e)
 {
     if (is_label(id, INSTANCE_ID_MAX))

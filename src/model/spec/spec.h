@@ -289,6 +289,8 @@ int service_pattern_check(const char *pattern, struct err *e) MUST_CHECK;
 bool name_remove_domain(char *name, const char *domain);
 /* Returns false for a name with a dot. In DNS, the service primary.db would capture the tag primary of db. */
 bool service_name_is_in_dns(const char *name);
+/* Writes a sentence that says so of a valid name, and what to use instead. Returns `out`. */
+char *service_name_explain_dot(const char *name, char out[ERR_TEXT_MAX]);
 /* Returns ERR_BADARG unless `id` is a label of letters, digits and hyphens. '_' is accepted and later stored as '-'. */
 int instance_id_check(const char *id, struct err *e) MUST_CHECK;
 /* Converts any string to an instance ID by replacing invalid characters and appending a hash. Returns `out`. */
