@@ -6,6 +6,7 @@ libagent_a_SOURCES = \
 	src/agent/local.h \
 	src/agent/manifest.c \
 	src/agent/manifest.h \
+	src/agent/resolver_files.h \
 	src/agent/source.h
 
 noinst_LIBRARIES += libagent_io.a

@@ -12,7 +12,8 @@
 #define PREFIX_LEN   (sizeof(LABEL_PREFIX) - 1)
 #define LABEL_LEN    (PREFIX_LEN + 12) /* with 48 bits in hexadecimal */
 
-static const char *const state_names[N_LOOKUP_STATES] = {"unknown", "off", "fresh", "failing", "bypassed"};
+static const char *const state_names[N_LOOKUP_STATES] = {"unknown",  "off",     "fresh",  "failing",
+                                                         "bypassed", "leaking", "partial"};
 
 const char *lookup_state_name(enum lookup_state state)
 {
@@ -36,6 +37,10 @@ const char *lookup_state_fault(enum lookup_state state)
         return "lookups reach no server, so service names are stale or missing";
     if (state == LOOKUP_BYPASSED)
         return "resolv.conf leads to a name server that does not know the services";
+    if (state == LOOKUP_LEAKING)
+        return "Docker lets an internal network resolve outside names";
+    if (state == LOOKUP_PARTIAL)
+        return "a macvlan or ipvlan network of Docker cannot reach the local resolver";
     return NULL;
 }
 

@@ -15,6 +15,9 @@ enum lookup_state {
     LOOKUP_FRESH,    /* A server has responded. */
     LOOKUP_FAILING,  /* There was an error, or no response. */
     LOOKUP_BYPASSED, /* A name server that does not know the domain has responded. */
+    /* The agent reports these in place of LOOKUP_FRESH; see agent/container/io/network_watch.h. */
+    LOOKUP_LEAKING, /* An internal network of Docker resolves outside names. */
+    LOOKUP_PARTIAL, /* A macvlan or ipvlan network of Docker resolves nothing. */
     N_LOOKUP_STATES,
 };
 

@@ -27,6 +27,8 @@ libcontainer_io_a_SOURCES = \
 	src/agent/container/io/inspection.h \
 	src/agent/container/io/known_images.c \
 	src/agent/container/io/known_images.h \
+	src/agent/container/io/network_watch.c \
+	src/agent/container/io/network_watch.h \
 	src/agent/container/io/port_probe.c \
 	src/agent/container/io/port_probe.h \
 	src/agent/container/io/request.c \

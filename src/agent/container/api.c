@@ -23,6 +23,7 @@
 #define ID_DIGITS_MAX          64
 #define PREFERRED_MINOR        52
 #define FILTERING_MINOR        48 /* Docker 28 drops what other hosts send to an address on a NAT bridge. */
+#define CLOSED_DNS_MINOR       45 /* Docker 26 */
 #define MINOR_MAX              999
 #define SIGNAL_RTMIN           34
 #define SIGNAL_MAX             64
@@ -54,6 +55,11 @@ bool api_read_version(const json_t *response, struct api_version *out)
     out->minor = MIN(newest, MAX(oldest, (unsigned)PREFERRED_MINOR));
     out->is_podman = after(object_text(component, "Name"), "Podman") != NULL;
     return out->minor != 0;
+}
+
+bool api_forwards_internal_dns(struct api_version version)
+{
+    return !version.is_podman && version.minor < CLOSED_DNS_MINOR;
 }
 
 /* Reads a signal such as "3", "QUIT", "SIGQUIT" or "SIGRTMIN+3". Returns its number on Linux, or 0. */

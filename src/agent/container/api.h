@@ -26,6 +26,9 @@ struct api_version {
 /* Reads GET /version, and chooses the supported version that is closest to 1.52. Returns false if there is none. */
 bool api_read_version(const json_t *response, struct api_version *out);
 
+/* Returns true for Docker before 26, which asks a name server on the host's loopback even for an internal network. */
+bool api_forwards_internal_dns(struct api_version version);
+
 enum api_action {
     API_CREATED,
     API_STARTED,

@@ -46,6 +46,8 @@ struct agent {
     struct container_source *containers;
     struct uplink *uplink;
     struct resolver_check resolver_check;
+    struct lookup_result lookup;     /* its latest result */
+    enum lookup_state network_state; /* containers_lookup_state, as the uplink knows it */
     ev_prepare before_wait;
     ev_timer listeners; /* runs while instances follow their listeners */
     ev_signal on_term, on_int, on_hup;
@@ -127,9 +129,28 @@ static void on_facts(void *arg, const struct agent_facts *facts)
     a->has_facts = a->has_new_facts = true;
 }
 
+/* A fault of the host's own lookups takes precedence over one that concerns only some containers. */
+static void report_lookup(struct agent *a)
+{
+    struct lookup_result result = a->lookup;
+    if (result.state == LOOKUP_FRESH)
+        result.state = a->network_state;
+    uplink_set_lookup(a->uplink, result);
+}
+
 static void on_lookup(void *arg, struct lookup_result result)
 {
-    uplink_set_lookup(((struct agent *)arg)->uplink, result);
+    struct agent *a = arg;
+    a->lookup = result;
+    report_lookup(a);
+}
+
+static void follow_networks(struct agent *a)
+{
+    if (a->containers == NULL || containers_lookup_state(a->containers) == a->network_state)
+        return;
+    a->network_state = containers_lookup_state(a->containers);
+    report_lookup(a);
 }
 
 /* Ends each iteration, so that all of its changes reach the uplink as one manifest. */
@@ -137,6 +158,7 @@ static void before_wait(struct ev_loop *loop, ev_prepare *watcher, int revents)
 {
     struct agent *a = watcher->data;
     checker_run(&a->checker);
+    follow_networks(a);
     uplink_set_invalid_file(a->uplink, directory_has_invalid_file(a->directory));
     bool has_news = a->has_new_facts || inventory_has_changed(a->inventory);
     has_news |= a->containers != NULL && containers_have_news(a->containers);
@@ -371,7 +393,7 @@ static int run(struct agent *a, int argc, char **argv)
 
 int main(int argc, char **argv)
 {
-    struct agent a = {.loop = NULL};
+    struct agent a = {.network_state = LOOKUP_FRESH};
     cli_init(&a.cli);
     int status = run(&a, argc, argv);
     stop(&a);

@@ -6,6 +6,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "agent/resolver_files.h"
 #include "base/io/clock.h"
 #include "base/io/file.h"
 #include "base/log.h"
@@ -15,9 +16,8 @@
 #include "platform/net/dns_socket.h"
 #include "platform/sys/random.h"
 
-#define RESOLVER_DIR ROLLCALL_CONFIG_DIR "/resolver/" /* See setup/resolver/local_resolver.sh. */
-#define DOMAIN_LINE  "\ndomain "
-#define FILE_MAX     16384
+#define DOMAIN_LINE "\ndomain "
+#define FILE_MAX    16384
 
 /* A fault is logged within INTERVAL_S + ATTEMPTS * TIMEOUT_S. */
 #define FIRST_S    1.0 /* By then, the agent has usually connected. */

@@ -39,7 +39,7 @@ enum command_outcome command_hostinfo(struct command_call *call)
             else
                 return command_bad_arg(call, i, "INVALIDFILE, or SKIPPED or ADDRESSES and a list");
         if (!lookup_state_parse(call->argv[5].text, &report.lookup))
-            return command_bad_arg(call, 5, "fresh, failing, bypassed, off or unknown");
+            return command_bad_arg(call, 5, "fresh, failing, bypassed, leaking, partial, off or unknown");
         if (host_reports_put(all, &from, &report, &name_holder, &e) != 0)
             return command_fail_err(call, &e);
     } else if (call->argc == 3 && command_is(&call->argv[2], "GONE")) {

@@ -186,7 +186,8 @@ const struct cli_command cli_commands[] = {
         .usage = "",
         .summary = "list the hosts that run an agent, with their versions and problems",
         .details = "RESOLVER is `fresh` if a lookup through the host's own resolv.conf reaches a server, `failing` or\n"
-                   "`bypassed` if it does not, and `off` without `rollcall resolver enable`.\n",
+                   "`bypassed` if it does not, and `off` without `rollcall resolver enable`. `leaking` and `partial`\n"
+                   "concern Docker's networks.\n",
         .example = "--json",
         .run = cli_cmd_hosts,
     },

@@ -2,7 +2,7 @@
 
 undo_resolver() {
     [ -e "$resolver_manager" ] || return 0
-    rm -f "$resolver_verified" "$resolver_dir/applied" "$resolver_name_servers" "$resolved_needs_reload"
+    rm -f "$resolver_verified" "$resolver_dir/applied" "$resolver_name_servers" "$resolved_needs_reload" "$open_networks"
     unswitch_resolver
     stop_local_resolver
     rm "$resolver_manager"

@@ -2,9 +2,12 @@
 #
 # Before release 26, Docker asks a loopback name server from the host, even for an internal network (CVE-2024-29018).
 # It asks any other from the container, which an internal network prevents. So does a macvlan or ipvlan network.
+# The queries of both kinds look alike, so no list of name servers suits both. The agent raises an alert if a network
+# of the other kind comes later; see agent/container/io/network_watch.c.
 
 internal_networks='^true '
 lan_networks='^false (macvlan|ipvlan) '
+open_networks=$resolver_dir/open-networks
 
 lists_loopback_address() { is_among "$loopback_address" "${name_servers[*]}"; }
 
@@ -38,6 +41,20 @@ must_omit_loopback_address() {
     else
         has_old_docker && [ -z "$(list_dependent_networks "$lan_networks")" ] &&
             [ -n "$was_omitted$(list_networks "$internal_networks")" ]
+    fi
+}
+
+# Tells the agent which internal networks `enable --force` has left open, so that they raise no alert.
+record_open_networks() {
+    local internal=''
+    docker_version >/dev/null || return 0
+    if [ -n "$is_forced" ] && has_old_docker && lists_loopback_address; then
+        internal=$(list_dependent_networks "$internal_networks")
+    fi
+    if [ -n "$internal" ]; then
+        put "$open_networks" 644 <<<"$internal"
+    else
+        rm -f "$open_networks"
     fi
 }
 

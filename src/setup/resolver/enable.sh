@@ -170,6 +170,7 @@ enable_resolver() {
         put "$resolver_manager" 644 <<<"$manager"
     fi
     switch_resolver
+    record_open_networks
     when_plan_changed :
     [ "$manager" != unknown ] || keep_resolver "$manager"
     ! needs_our_lines || return 0

@@ -36,9 +36,10 @@ class FakeContainer:
 
     def __init__(self, engine, name, labels, *, address=None, health=None, published=None, listens=True,
                  image_labels=None, stop_signal=None, stop_timeout=None, network_of=None, host_network=False,
-                 restart="no", starts=True, exposed=(), environment=()):
+                 restart="no", starts=True, exposed=(), environment=(), network=None, dns=()):
         """`published` is a pair of host address and port for the container's port. `health` is the status of its
-        HEALTHCHECK, if any. An `address` of "" stands for rootless Podman. `exposed` has further ports."""
+        HEALTHCHECK, if any. An `address` of "" stands for rootless Podman. `exposed` has further ports. `network`
+        replaces the name of the default network."""
         self.engine, self.name, self.health, self.published = engine, name, health, published
         self.id, self.image = os.urandom(32).hex(), "sha256:" + os.urandom(32).hex()
         self.image_name = f"localhost:5000/image-{self.id[:12]}:1"
@@ -47,6 +48,7 @@ class FakeContainer:
         self.labels = {**self.image_labels, **labels}
         self.stop_signal, self.stop_timeout, self.exposed = stop_signal, stop_timeout, exposed
         self.network_of, self.host_network, self.environment = network_of, host_network, environment
+        self.network, self.dns = network, dns
         self.address = engine.new_address() if address is None else address
         self.status, self.started, self.port, self.listener = "created", 0, 0, None
         self.exit_code = 0
@@ -140,8 +142,8 @@ class FakeContainer:
             mode = "host" if self.host_network else "pasta" if self.engine.is_podman else "none"
             network_id = mode if self.engine.is_podman else mode.encode().hex() * 8
             return {mode: {**recorded[name], "NetworkID": network_id, "IPAddress": "", "Gateway": ""}}
-        return {name: {**recorded[name], "IPAddress": self.address if self._has_network() else "",
-                       "EndpointID": "" if self.engine.is_podman else str(self.started)}}
+        return {self.network or name: {**recorded[name], "IPAddress": self.address if self._has_network() else "",
+                                       "EndpointID": "" if self.engine.is_podman else str(self.started)}}
 
     def _bindings(self):
         if self.published is None:
@@ -168,7 +170,7 @@ class FakeContainer:
             del out["State"]["Health"]
         ports = {f"{port}/tcp": {} for port in (self.port, *self.exposed)}
         out["Config"].update(Labels=self.labels, Env=self.environment, ExposedPorts=ports)
-        out["HostConfig"]["RestartPolicy"] = {"Name": self.restart}
+        out["HostConfig"].update(RestartPolicy={"Name": self.restart}, Dns=self.dns)
         if self.stop_signal is not None:
             out["Config"]["StopSignal"] = str(int(signal.Signals[self.stop_signal])) if is_podman else self.stop_signal
         if self.stop_timeout is not None:
@@ -228,6 +230,7 @@ class FakeEngine:
 
         loses_events   while true, events are dropped
         network        the description of every network; Podman's modes `host` and `pasta` have none
+        networks       the list of networks
         before_reply   a function that receives each path between the building and the sending of its response
 
     `requests` counts the requests by path, without version, ID and query."""
@@ -239,7 +242,7 @@ class FakeEngine:
         self.history, self.requests = collections.deque(maxlen=EVENTS_KEPT), collections.Counter()
         self.loses_events, self.before_reply, self.server = False, lambda path: None, None
         self._network, self._n_addresses = random.randrange(16, 250), 0
-        self.network = {"Driver": "bridge", "Options": {}}
+        self.network, self.networks = {"Driver": "bridge", "Options": {}}, []
         self.flavor, self.is_podman = flavor, flavor.startswith("podman")
         text = Path(__file__).with_name(f"fake_engine_{flavor.split('-')[0]}.json").read_text()
         self._recorded = {key: json.dumps(value) for key, value in json.loads(text).items()}
@@ -347,6 +350,8 @@ class FakeEngine:
             return self._version()
         if path == "/containers/json":
             return self._list(query)
+        if path == "/networks":
+            return self.networks
         if path.startswith("/networks/"):
             return None if path in ("/networks/host", "/networks/pasta") else self.network
         with self.lock:  # A test that holds it makes several changes at once.

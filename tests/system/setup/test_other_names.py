@@ -4,6 +4,8 @@
 The site's name servers disagree, so that any detour changes a result."""
 
 import concurrent.futures
+import contextlib
+import json
 import re
 import subprocess
 import textwrap
@@ -15,6 +17,7 @@ import dns.query
 import pytest
 
 import tools
+from fake_engine import FakeEngine
 from resolver_site import (BLOCKED, BRIDGE, DB_ADDRESS, DISABLE, ENABLE, HOST, INTERNAL, LAB, LAB_DNS, OPEN_DNS, PUBLIC,
                            ROUTER, SERVER, WEB, WEB_ADDRESS, ResolverSite)
 from source_tree import source_path
@@ -383,6 +386,56 @@ def test_an_internal_network_beside_a_macvlan_needs_a_decision(site):
         site.write("/etc/docker.env", f"{cured} closed=bridge lan=macvlan")
         site.host.run(ENABLE)
         assert lists_loopback(site) and site.complaints() == ""
+
+
+def start_watched_docker(site, stack, flavor="docker-1.41"):
+    """Starts an engine beside the script of start_docker, and an agent that follows it."""
+    engine = stack.enter_context(FakeEngine(site.host.path("/run/docker.sock"), flavor))
+    engine.networks = [{"Name": "closed", "Driver": "bridge", "Internal": True}, {"Name": "lan", "Driver": "macvlan"}]
+    site.write("/etc/rollcall/client.conf", f"[client]\nserver = {SERVER}:5380\n")
+    return engine
+
+
+def state_after_scan(site, engine):
+    """A restart spares the wait for the next listing."""
+    def state():
+        return [host["resolver"] for host in json.loads(site.host.run("rollcall hosts --json"))]
+
+    site.host.run("systemctl stop rollcall-agent")
+    n_listings = engine.requests["/containers/json"]
+    site.host.run("systemctl start rollcall-agent")
+    wait_until(lambda: engine.requests["/containers/json"] > n_listings and state() not in ([], ["unknown"]))
+    return state()[0]
+
+
+def test_the_agent_notices_a_later_network_of_an_old_docker(site):
+    start_docker(site, "version=20.10.24")
+    with contextlib.ExitStack() as stack:
+        engine = start_watched_docker(site, stack)
+        site.host.run(ENABLE)
+        lan = engine.run("on-lan", {}, network="lan")
+        engine.run("own-dns", {}, network="closed", dns=["169.254.80.53"])
+        assert state_after_scan(site, engine) == "fresh"
+
+        engine.run("db", {}, network="closed")
+        assert state_after_scan(site, engine) == "leaking"
+        site.write("/etc/docker.env", "version=20.10.24 closed=bridge lan=macvlan")
+        site.host.run(f"{ENABLE} --force")
+        assert state_after_scan(site, engine) == "fresh"
+
+        site.write("/etc/docker.env", "version=20.10.24 closed=bridge")
+        site.host.run(ENABLE)
+        assert state_after_scan(site, engine) == "partial"
+        lan.exit()
+        assert state_after_scan(site, engine) == "fresh"
+
+
+def test_the_agent_does_not_suspect_a_newer_docker(site):
+    with contextlib.ExitStack() as stack:
+        engine = start_watched_docker(site, stack, "docker-1.52")
+        site.host.run(ENABLE)
+        engine.run("db", {}, network="closed")
+        assert state_after_scan(site, engine) == "fresh" and engine.requests["/networks"] == 0
 
 
 def test_without_the_loopback_address_every_network_is_probed(site):

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "agent/container/io/container.h"
+#include "agent/container/io/network_watch.h"
 #include "base/array.h"
 #include "base/io/clock.h"
 #include "base/text/cstr.h"
@@ -25,6 +26,7 @@ struct container_source {
     struct container_table table;
     struct curl_loop *curl;
     ev_timer wakeup;
+    struct network_watch networks;
     bool has_ended_listing;
     bool seeks_own_container;   /* Inspections wait, because their addresses depend on the result. */
     bool uses_route;            /* The host's address is on loopback, and no operator has chosen that. */
@@ -226,6 +228,8 @@ static void on_listed(void *arg, struct engine_link *engine)
         all->seeks_own_container = false;
 
     follow_default_route(all);
+    if (!all->table.options.is_dry_run)
+        network_watch_listed(&all->networks, engine);
     uint64_t now_ms = clock_mono_ms();
     MAP_FOR_EACH (struct container, c, &all->table.by_id, node) {
         bool is_old = c->inspected_ms != 0 && now_ms - c->inspected_ms >= REINSPECT_MS;
@@ -241,6 +245,7 @@ static void on_lost(void *arg, struct engine_link *engine)
     MAP_FOR_EACH (struct container, c, &all->table.by_id, node)
         if (c->engine == engine)
             container_handle_engine_loss(c);
+    network_watch_lost(&all->networks, engine);
     container_table_wake(&all->table);
 }
 
@@ -276,7 +281,12 @@ static void on_wakeup(struct ev_loop *loop, ev_timer *timer, int revents)
         source_set_may_lack_containers(all->table.source, false);
 }
 
-/* ── skipped containers ── */
+/* ── the host's report ── */
+
+enum lookup_state containers_lookup_state(const struct container_source *all)
+{
+    return all->networks.state;
+}
 
 bool containers_have_news(const struct container_source *all)
 {
@@ -359,6 +369,7 @@ int containers_start(struct ev_loop *loop, struct inventory *inventory, const st
     list_init(&all->table.queue);
     list_init(&all->table.guests);
     ev_init(&all->wakeup, on_wakeup);
+    network_watch_init(&all->networks, loop);
     int rc = start(all, inventory, o, e);
     if (rc != 0) {
         containers_free(all);
@@ -375,6 +386,7 @@ void containers_free(struct container_source *all)
     MAP_FOR_EACH_SAFE (struct container, c, &all->table.by_id, node)
         container_free(c);
     map_fini(&all->table.by_id);
+    network_watch_fini(&all->networks);
     for (size_t i = 0; i < all->n_engines; i++)
         engine_stop(&all->engines[i]);
     ev_timer_stop(all->table.loop, &all->wakeup);

@@ -6,6 +6,7 @@
 
 #include "agent/manifest.h"
 #include "agent/source.h"
+#include "dns/host_lookup.h"
 
 #define DOCKER_SOCKET "/run/docker.sock"
 #define PODMAN_SOCKET "/run/podman/podman.sock"
@@ -33,6 +34,8 @@ void containers_set_host_address(struct container_source *all, const char *addre
 bool containers_have_news(const struct container_source *all);
 /* Adds the containers that have labels but no instance to the manifest. */
 void containers_add_skipped(struct container_source *all, struct manifest *m);
+/* Returns the fault that the host's resolver has for Docker's networks, or LOOKUP_FRESH. */
+enum lookup_state containers_lookup_state(const struct container_source *all);
 /* Stops following the engines, and leaves the instances in the inventory. Accepts NULL. */
 void containers_free(struct container_source *all);
 
