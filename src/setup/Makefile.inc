@@ -40,6 +40,7 @@ setup_resolver_parts = \
 	$(srcdir)/src/setup/resolver/managers.sh \
 	$(srcdir)/src/setup/resolver/consul_agent.sh \
 	$(srcdir)/src/setup/resolver/docker_networks.sh \
+	$(srcdir)/src/setup/resolver/published_ports.sh \
 	$(srcdir)/src/setup/resolver/checks.sh \
 	$(srcdir)/src/setup/resolver/enable.sh \
 	$(srcdir)/src/setup/resolver/disable.sh \

@@ -234,35 +234,6 @@ check_relay() {
             "See \`sudo journalctl -u $relay_unit -n 20\`, and run \`sudo rollcall resolver enable\` again."
 }
 
-# Prints BRIDGE ADDRESS PORT if a port of this host is open, but not to the container.
-print_if_blocked() { # ENDPOINT CONTAINER_PID
-    local source bridge host=${1%:*} port=${1##*:} enter=(nsenter --net --target "$2")
-    is_this_host "$host" && connects "$host" "$port" && ! connects "$host" "$port" "${enter[@]}" 2>/dev/null || return 0
-    source=$("${enter[@]}" ip route get "$host" 2>&1 | grep -oP 'src \K\S+') || return 0
-    bridge=$(ip route get "$source" | grep -oP 'dev \K\S+')
-    [[ ! $bridge =~ ^br-[0-9a-f]{12}$ ]] || bridge=br-+ # Compose creates its networks again under other names.
-    echo "$bridge $host $port"
-}
-
-# Docker forwards a published port for other hosts, but a container's connection passes the host's input rules.
-check_published_ports() {
-    local endpoints network pid each bridge port
-    [ $EUID -eq 0 ] && is_active docker && is_active rollcall-agent || return 0
-    endpoints=$(timeout 10 rollcall agent --dry-run 2>/dev/null |
-        awk '/  container / && $3 ~ /^[0-9.]+:/ && $3 !~ /^127/ { print $3 }') || :
-    for network in $(list_routed_networks); do
-        pid=$(ask_docker inspect -f '{{.State.Pid}}' "$(ask_docker ps -q -f "network=$network" | sed 1q)") || continue
-        for each in $endpoints; do
-            print_if_blocked "$each" "$pid" &
-        done
-        wait
-    done | sort -u | while read -r bridge each port; do
-        report warning "containers on $bridge cannot connect to $each:$port, which this host publishes" \
-            "The firewall must accept that as input. With ufw, run:" \
-            "  sudo ufw prepend allow in on $bridge to $each port $port proto tcp"
-    done
-}
-
 command_check() {
     local manager
     check_operands 0 0

@@ -389,17 +389,19 @@ def test_an_internal_network_beside_a_macvlan_needs_a_decision(site):
 
 
 def start_watched_docker(site, stack, flavor="docker-1.41"):
-    """Starts an engine beside the script of start_docker, and an agent that follows it."""
+    """Starts an engine beside the script of start_docker, and prepares an agent that follows it."""
     engine = stack.enter_context(FakeEngine(site.host.path("/run/docker.sock"), flavor))
     engine.networks = [{"Name": "closed", "Driver": "bridge", "Internal": True}, {"Name": "lan", "Driver": "macvlan"}]
-    site.write("/etc/rollcall/client.conf", f"[client]\nserver = {SERVER}:5380\n")
+    site.write("/etc/systemd/system/rollcall-agent.service.d/test.conf",
+               f"[Service]\nExecStart=\nExecStart=rollcall-agent -s {SERVER}:5380\n")
+    site.host.run("systemctl daemon-reload")
     return engine
 
 
 def state_after_scan(site, engine):
     """A restart spares the wait for the next listing."""
     def state():
-        return [host["resolver"] for host in json.loads(site.host.run("rollcall hosts --json"))]
+        return [host["resolver"] for host in json.loads(site.host.run(f"rollcall -s {SERVER}:5380 hosts --json"))]
 
     site.host.run("systemctl stop rollcall-agent")
     n_listings = engine.requests["/containers/json"]

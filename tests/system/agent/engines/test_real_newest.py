@@ -126,3 +126,17 @@ def test_doctor_has_the_remedy_for_pasta(host, network):
     host.shell(remedy["command"].replace("podman", podman))
     assert fetch() == "ok\n"
     wait_until(lambda: findings() == [], what="the earlier pasta has ended")
+
+
+@pytest.mark.parametrize("engine", ["podman"])
+@pytest.mark.parametrize("healthcheck", ["", "--health-cmd 'test -e /www'"], ids=["plain", "healthcheck"])
+def test_a_slow_stop_by_podman_is_a_drain(host, healthcheck):
+    host.start_agent()
+    host.start_podman()
+    endpoints = [host.start_container(name, f"{WEB} {healthcheck}") for name in ("web1", "web2")]
+    for name in "web1", "web2":
+        host.run_healthcheck(name)
+    host.wait_served(*endpoints)
+    host.shell("podman stop -t 60 web1 >/dev/null 2>&1 &")  # The program ignores SIGTERM.
+    host.wait_served(endpoints[1])
+    assert sorted(instance["state"] for instance in host.instances()) == ["draining", "passing"]
