@@ -47,6 +47,13 @@ bool api_id_is_valid(const char *id)
     return id[len] == '\0' && len >= ID_DIGITS_MIN && len <= ID_DIGITS_MAX;
 }
 
+/* The same rule as has_old_docker in setup/resolver/docker_networks.sh. */
+static bool has_debians_dns_fix(const json_t *response)
+{
+    bool is_from_debian_12 = strcmp(object_text(response, "Version"), "20.10.24+dfsg1") == 0;
+    return is_from_debian_12 && strcmp(object_text(response, "BuildTime"), "2026-12-22") >= 0;
+}
+
 bool api_read_version(const json_t *response, struct api_version *out)
 {
     unsigned newest = (unsigned)number_or(after(object_text(response, "ApiVersion"), "1."), MINOR_MAX, 0);
@@ -54,12 +61,8 @@ bool api_read_version(const json_t *response, struct api_version *out)
     const json_t *component = json_array_get(json_object_get(response, "Components"), 0);
     out->minor = MIN(newest, MAX(oldest, (unsigned)PREFERRED_MINOR));
     out->is_podman = after(object_text(component, "Name"), "Podman") != NULL;
+    out->leaks_dns = !out->is_podman && newest < CLOSED_DNS_MINOR && !has_debians_dns_fix(response);
     return out->minor != 0;
-}
-
-bool api_forwards_internal_dns(struct api_version version)
-{
-    return !version.is_podman && version.minor < CLOSED_DNS_MINOR;
 }
 
 /* Reads a signal such as "3", "QUIT", "SIGQUIT" or "SIGRTMIN+3". Returns its number on Linux, or 0. */

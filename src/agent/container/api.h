@@ -21,13 +21,11 @@ bool api_id_is_valid(const char *id);
 struct api_version {
     unsigned minor; /* Requests use the version 1.minor. */
     bool is_podman;
+    bool leaks_dns; /* It asks a name server on the host's loopback even for an internal network (CVE-2024-29018). */
 };
 
 /* Reads GET /version, and chooses the supported version that is closest to 1.52. Returns false if there is none. */
 bool api_read_version(const json_t *response, struct api_version *out);
-
-/* Returns true for Docker before 26, which asks a name server on the host's loopback even for an internal network. */
-bool api_forwards_internal_dns(struct api_version version);
 
 enum api_action {
     API_CREATED,

@@ -11,8 +11,14 @@ open_networks=$resolver_dir/open-networks
 
 lists_loopback_address() { is_among "$loopback_address" "${name_servers[*]}"; }
 
-docker_version() { ask_docker version -f '{{.Server.Version}}'; }
-has_old_docker() { [[ $(docker_version) =~ ^(1?[0-9]|2[0-5])\. ]]; }
+docker_version() { ask_docker version -f '{{.Server.Version}} {{.Server.BuildTime}}'; }
+
+# Debian 12 has the fix since its revision deb12u2, which the engine shows only by the time of its build.
+has_old_docker() {
+    local version built
+    read -r version built <<<"$(docker_version)"
+    [[ $version != 20.10.24+dfsg1 || ${built:0:10} < 2026-12-22 ]] && [[ $version =~ ^(1?[0-9]|2[0-5])\. ]]
+}
 
 list_networks() { # PATTERN
     { ask_docker network ls --format '{{.Internal}} {{.Driver}} {{.Name}}' || :; } | sed -En "/$1/s/.* //p"
@@ -59,9 +65,9 @@ record_open_networks() {
 }
 
 check_internal_networks() {
-    local internal lan remedy="Run \`sudo rollcall resolver enable\` again, and restart its containers."
-    has_old_docker && ! is_port_53_taken || return 0
-    internal=$(list_dependent_networks "$internal_networks")
+    local internal='' lan remedy="Run \`sudo rollcall resolver enable\` again, and restart its containers."
+    ! is_port_53_taken || return 0
+    ! has_old_docker || internal=$(list_dependent_networks "$internal_networks")
     lan=$(list_dependent_networks "$lan_networks")
     if [ -n "$internal" ] && [ -n "$lan" ]; then
         [ "$command$is_forced" = enableyes ] ||

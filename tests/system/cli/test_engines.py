@@ -126,7 +126,9 @@ def test_the_resolvers_addresses_keep_an_internal_network_closed(make_host):
         host.shell("docker network create own")
         assert not omits_loopback()
         host.shell("docker network create --internal closed")
-        assert omits_loopback()
+        # Debian has fixed this in a later revision of its package.
+        leaks = addresses(host.container("docker", f"nslookup -type=a {SERVICE} || :", "--network closed")) != []
+        assert omits_loopback() == leaks
         assert [resolves(network) for network in ("bridge", "own", "closed")] == [True, True, False]
 
 

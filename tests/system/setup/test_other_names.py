@@ -368,6 +368,8 @@ def test_an_internal_network_of_an_old_docker_stays_closed(site):
 
     for settings, complaint, is_listed in [("version=25.0.3 lan=macvlan", "network lan cannot reach", True),
                                            ("version=25.0.3 closed=bridge", "internal network closed", False),
+                                           ("version=26.1.5 lan=macvlan", "network lan cannot reach", True),
+                                           ("version='20.10.24+dfsg1 2026-12-22T10:07:49Z' closed=bridge", "", True),
                                            ("version=26.1.5 closed=bridge", "", True)]:
         site.write("/etc/docker.env", settings)
         done = site.host.attempt("rollcall resolver check")

@@ -1,4 +1,4 @@
-/* Follows each listing of an old Docker with a scan, which ends as soon as nothing is left to suspect:
+/* Follows each listing of Docker with a scan, which ends as soon as nothing is left to suspect:
  *
  *     the resolver's files ──► GET /networks ──► GET /containers/json ──► GET /containers/ID/json for each suspect
  *
@@ -135,15 +135,17 @@ static void on_networks_listed(void *arg, long status, const char *reason)
 
 /* ── scans ── */
 
-/* Returns the fault that the host's name servers allow, or LOOKUP_FRESH if `enable` has had no choice to make. */
-static enum lookup_state read_risk(void)
+/* Returns the fault that the host's name servers allow, or LOOKUP_FRESH if there is none. */
+static enum lookup_state read_risk(struct api_version version)
 {
     char name_servers[FILE_MAX];
     if (access(RESOLVER_LOOPBACK_FLAG, F_OK) != 0)
         return LOOKUP_FRESH;
     if (file_read_start(RESOLVER_NAME_SERVERS, 0, name_servers, sizeof(name_servers)) <= 0)
         return LOOKUP_FRESH;
-    return strstr(name_servers, RESOLVER_LOOPBACK_ADDRESS) != NULL ? LOOKUP_LEAKING : LOOKUP_PARTIAL;
+    if (strstr(name_servers, RESOLVER_LOOPBACK_ADDRESS) == NULL)
+        return LOOKUP_PARTIAL;
+    return version.leaks_dns ? LOOKUP_LEAKING : LOOKUP_FRESH;
 }
 
 static void on_start(struct ev_loop *loop, ev_timer *timer, int revents)
@@ -151,8 +153,8 @@ static void on_start(struct ev_loop *loop, ev_timer *timer, int revents)
     struct network_watch *w = CONTAINER_OF(timer, struct network_watch, start);
     if (w->request != NULL)
         return;
-    bool is_affected = w->engine->state == ENGINE_UP && api_forwards_internal_dns(w->engine->version);
-    w->risk = is_affected ? read_risk() : LOOKUP_FRESH;
+    bool runs_docker = w->engine->state == ENGINE_UP && !w->engine->version.is_podman;
+    w->risk = runs_docker ? read_risk(w->engine->version) : LOOKUP_FRESH;
     if (w->risk == LOOKUP_FRESH) {
         w->state = LOOKUP_FRESH;
         return;

@@ -1,4 +1,4 @@
-/* Notices when the networks of Docker before 26 stop suiting the name servers that `rollcall resolver enable` has
+/* Notices when Docker's networks stop suiting the name servers that `rollcall resolver enable` has
  * chosen. setup/resolver/docker_networks.sh explains that choice, and `rollcall doctor` finds the same faults by it. */
 #ifndef AGENT_CONTAINER_IO_NETWORK_WATCH_H
 #define AGENT_CONTAINER_IO_NETWORK_WATCH_H

@@ -175,7 +175,8 @@ const struct api_type api_native_types[] = {
     {"Host", "A host that runs an agent.", .members = API_MEMBERS(
         {"name address", "string", NULL},
         {"version", "string", "That of the agent."},
-        {"resolver", "one of fresh failing bypassed leaking partial off unknown", "The result of a lookup through its resolv.conf."},
+        {"resolver", "one of fresh failing bypassed leaking partial off unknown",
+         "The result of a lookup through its resolv.conf."},
         {"resolver_fault", "null or string", "The same for people, if it is a fault."},
         {"name_holder", "null or string", "The address of another host that has this one's name."},
         {"silent_since_us", "optional integer", "When a silent host was last heard. " TIME},

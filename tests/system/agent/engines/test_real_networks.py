@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from application_host import CLIENT_ENVIRONMENT, HOST_ADDRESS, HTTPD, IMAGE, SERVER_ADDRESS, ApplicationHost
-from waiting import wait_until
+from waiting import lasts, wait_until
 
 pytestmark = [pytest.mark.engines, pytest.mark.seconds(300)]
 
@@ -36,7 +36,8 @@ def pretend_that_the_resolver_is_enabled(host):
         (directory / name).write_text(f"{text}\n")
     systemctl = host.path("/usr/bin/systemctl")
     systemctl.unlink(missing_ok=True)
-    systemctl.write_text(f'#!/bin/sh\ncase "$*" in *is-active*rollcall-agent | *is-active*{host.engine}) ;; *) exit 3 ;; esac\n')
+    active = f"*is-active*rollcall-agent | *is-active*{host.engine}"
+    systemctl.write_text(f'#!/bin/sh\ncase "$*" in {active}) ;; *) exit 3 ;; esac\n')
     systemctl.chmod(0o755)
 
 
@@ -66,16 +67,22 @@ def test_only_the_reachable_tasks_of_a_swarm_are_served(host):
 
 
 @pytest.mark.parametrize("engine", ["docker"])
-def test_a_later_internal_network_raises_an_alert(host):
+def test_a_later_internal_network_raises_an_alert_if_it_leaks(host):
+    """Whether it does depends on the revision of Debian's package."""
     def states():
         return [listed["resolver"] for listed in host.rows("HOSTS")]
 
+    host.use_local_server()
     pretend_that_the_resolver_is_enabled(host)
-    host.start_agent()
     host.cli("network create --internal closed")
+    leaks = "Name:" in host.container("docker", "nslookup -type=a ns.service.local || :", "--network closed")
+    host.start_agent()
     host.start_container("own-dns", "--network closed --dns 169.254.80.53")
     wait_until(lambda: states() == ["fresh"])
     host.start_container("db", "--network closed")
+    if not leaks:
+        assert lasts(lambda: states() == ["fresh"], 15) and not findings(host, "internal network")
+        return
     alert, = wait_until(lambda: host.rows("ALERTS"), 90)
     assert "internal network" in alert["reason"] and findings(host, "internal network closed")
     host.cli("rm -f db")

@@ -281,9 +281,33 @@ static void test_routable_networks(void **state)
     }
 }
 
+static void test_which_engines_leak_dns(void **state)
+{
+    static const struct {
+        const char *api, *version, *built, *component;
+        bool leaks;
+    } rows[] = {
+        {"1.41", "20.10.24+dfsg1", "2026-05-07T21:09:36.000000000+00:00", "Engine", true},
+        {"1.41", "20.10.24+dfsg1", "2026-12-22T10:07:49.000000000+00:00", "Engine", false},
+        {"1.43", "24.0.7", "2027-01-05T10:00:00.000000000+00:00", "Engine", true},
+        {"1.45", "26.1.5+dfsg1", "2025-07-30T17:00:00.000000000+00:00", "Engine", false},
+        {"1.41", "4.3.1", "1970-01-01T00:00:00Z", "Podman Engine", false},
+    };
+    for (size_t i = 0; i < N_OF(rows); i++) {
+        struct api_version version;
+        json_t *response =
+            quoted_json("{'ApiVersion':'%s','Version':'%s','BuildTime':'%s','Components':[{'Name':'%s'}]}", rows[i].api,
+                        rows[i].version, rows[i].built, rows[i].component);
+        assert_true(api_read_version(response, &version));
+        assert_int_equal(version.leaks_dns, rows[i].leaks);
+        json_decref(response);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_which_engines_leak_dns),
         cmocka_unit_test(test_objects_in_pieces_of_any_size),
         cmocka_unit_test(test_large_object_is_skipped),
         cmocka_unit_test(test_version),

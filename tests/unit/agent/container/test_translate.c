@@ -78,7 +78,8 @@ static void check_row(const struct row *r)
     json_t *image = quoted_json("{'Config':{'Labels':{%s}}}", or_else(r->image_labels, ""));
     json_t *inherited = labels_of_image(image);
     json_t *agent_networks = quoted_json("{%s}", or_else(r->agent_networks, ""));
-    json_t *reach = quoted_json("{'nat':[0,0],'mesh':[%d,%d]}", API_REACH_MESH, API_REACH_MESH);
+    json_t *reach =
+        json_pack("{s:[ii], s:[ii]}", "nat", API_REACH_NONE, API_REACH_NONE, "mesh", API_REACH_MESH, API_REACH_MESH);
     const struct translation_input in = {
         .container = r->guest_ports != NULL ? guest : provider,
         .provider = provider,
