@@ -355,8 +355,8 @@ static void use_routable_network(const struct translation_input *in, const struc
         if (use_routable_addresses(in, l, network, ep, warnings))
             return;
     buf_printf(warnings,
-               "the container is not registered, because other hosts cannot reach it at its bridge address %s; "
-               "publish its port on more than loopback, or set rollcall.address=container; " PROXY_ADVICE "\n",
+               "other hosts cannot reach it at its bridge address %s, so it is skipped; "
+               "publish its port beyond loopback, or set rollcall.address=container; " PROXY_ADVICE "\n",
                ep->probe_address);
 }
 
