@@ -2,14 +2,23 @@
 #
 # Before release 26, Docker asks a loopback name server from the host, even for an internal network (CVE-2024-29018).
 # It asks any other from the container, which an internal network prevents. So does a macvlan or ipvlan network.
+# The queries of both kinds look alike, so no list of name servers suits both. The agent raises an alert if a network
+# of the other kind comes later; see agent/container/io/network_watch.c.
 
 internal_networks='^true '
 lan_networks='^false (macvlan|ipvlan) '
+open_networks=$resolver_dir/open-networks
 
 lists_loopback_address() { is_among "$loopback_address" "${name_servers[*]}"; }
 
-docker_version() { ask_docker version -f '{{.Server.Version}}'; }
-has_old_docker() { [[ $(docker_version) =~ ^(1?[0-9]|2[0-5])\. ]]; }
+docker_version() { ask_docker version -f '{{.Server.Version}} {{.Server.BuildTime}}'; }
+
+# Debian 12 has the fix since its revision deb12u2, which the engine shows only by the time of its build.
+has_old_docker() {
+    local version built
+    read -r version built <<<"$(docker_version)"
+    [[ $version != 20.10.24+dfsg1 || ${built:0:10} < 2026-12-22 ]] && [[ $version =~ ^(1?[0-9]|2[0-5])\. ]]
+}
 
 list_networks() { # PATTERN
     { ask_docker network ls --format '{{.Internal}} {{.Driver}} {{.Name}}' || :; } | sed -En "/$1/s/.* //p"
@@ -41,10 +50,24 @@ must_omit_loopback_address() {
     fi
 }
 
+# Tells the agent which internal networks `enable --force` has left open, so that they raise no alert.
+record_open_networks() {
+    local internal=''
+    docker_version >/dev/null || return 0
+    if [ -n "$is_forced" ] && has_old_docker && lists_loopback_address; then
+        internal=$(list_dependent_networks "$internal_networks")
+    fi
+    if [ -n "$internal" ]; then
+        put "$open_networks" 644 <<<"$internal"
+    else
+        rm -f "$open_networks"
+    fi
+}
+
 check_internal_networks() {
-    local internal lan remedy="Run \`sudo rollcall resolver enable\` again, and restart its containers."
-    has_old_docker && ! is_port_53_taken || return 0
-    internal=$(list_dependent_networks "$internal_networks")
+    local internal='' lan remedy="Run \`sudo rollcall resolver enable\` again, and restart its containers."
+    ! is_port_53_taken || return 0
+    ! has_old_docker || internal=$(list_dependent_networks "$internal_networks")
     lan=$(list_dependent_networks "$lan_networks")
     if [ -n "$internal" ] && [ -n "$lan" ]; then
         [ "$command$is_forced" = enableyes ] ||

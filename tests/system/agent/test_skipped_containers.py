@@ -133,6 +133,36 @@ def test_only_reachable_addresses_are_served(host, network, served):
     assert bool(host.listed(containers["unpublished"])) == ("unpublished" in served)
 
 
+@pytest.mark.parametrize("options", [(), ("--routable-only",)], ids=["default", "routable-only"])
+@pytest.mark.parametrize("is_ingress", [True, False], ids=["ingress", "overlay"])
+def test_swarms_ingress_address_is_withheld(host, options, is_ingress):
+    host.engine.network.update(Driver="overlay", Ingress=is_ingress)
+    labels = {**WEB, "com.docker.swarm.task.id": "ou5ln0xhyyl1"}
+    task = host.engine.run("task", labels)
+    host.engine.run("mode-host", labels, published=("0.0.0.0", 8080))
+    host.start_agent(*options)
+    if is_ingress:
+        wait_skipped(host, "task")
+        assert "mode=host" in skipped(host.server)["task"]["reason"]
+    expected = [(HOST, 8080)] if is_ingress else [(HOST, 8080), (task.address, task.port)]
+    wait_until(lambda: host.served() == expected)
+
+
+def test_the_advice_for_a_container_behind_a_proxy_works(host):
+    loopback = {"published": ("127.0.0.1", 8080)}
+    host.engine.run("bridged", WEB)
+    host.engine.run("loopback", WEB, **loopback)
+    host.engine.run("rootless", WEB, address="", **loopback)
+    host.engine.run("halfway", {**WEB, "rollcall.address": "host"})
+    host.start_agent("--routable-only")
+    wait_skipped(host, "bridged", "loopback", "rootless", "halfway")
+    for name, row in skipped(host.server).items():
+        assert "rollcall.address=host" in row["reason"] and row["reason"].endswith("rollcall.port=0"), name
+
+    host.engine.run("proxied", {**WEB, "rollcall.address": "host", "rollcall.port": "0"}, **loopback)
+    wait_until(lambda: host.server.query_records(host.server.name("web"), "A") == [HOST])
+
+
 # ── reasons ──
 
 def test_the_commands_give_the_reason_for_each_skipped_container(host):
@@ -168,6 +198,60 @@ def test_the_commands_give_the_reason_for_each_skipped_container(host):
     wait_skipped(host, "nameless", "bridged", "inherited")
     host.agent.stop(signal.SIGINT)
     wait_skipped(host)
+
+
+def has_invalid_file(host):
+    return [h["invalid_file"] for h in json.loads(host.server.cli("hosts", "--json").stdout)] == [True]
+
+
+@pytest.mark.parametrize("labels", [{**WEB, "rollcall.port": "http"}, {**WEB, "rollcall.check": "script:reboot"},
+                                    {"rollcall.servcie": "web"}], ids=["value", "check", "key"])
+def test_a_bad_label_is_reported_like_an_invalid_file(host, labels):
+    bad = host.engine.run("bad", labels)
+    host.start_agent()
+    wait_until(lambda: has_invalid_file(host), 5)
+    assert "a file or a label is invalid" in host.server.cli("hosts").stdout
+    bad.exit()
+    wait_until(lambda: not has_invalid_file(host))
+
+
+def test_a_deliberate_skip_is_not_reported_as_invalid(host):
+    compose = {"com.docker.compose.service": "job", "com.docker.compose.oneoff": "False"}
+    host.engine.run("bridged", WEB)
+    host.engine.run("inherited", {}, image_labels={**WEB, "rollcall.port": "http"})
+    host.engine.run("offline", compose, address="")
+    host.engine.run("ignored", {**WEB, "rollcall.port": "http", "rollcall.ignore": "true"})
+    host.engine.run("later", {**WEB, "rollcall.colour": "red"}, published=("0.0.0.0", 8080))
+    host.start_agent("--routable-only", "--compose")
+    wait_skipped(host, "bridged", "inherited", "offline")
+    assert not has_invalid_file(host)
+
+
+@pytest.mark.costly
+def test_a_replacement_with_a_bad_label_raises_an_alert(host):
+    def reasons():
+        return [alert["reason"] for alert in json.loads(host.server.cli("alerts", "--json").stdout)]
+
+    old = host.engine.run("old", WEB)
+    host.start_agent()
+    host.wait_served(old)
+    old.begin_stop()
+    old.exit()
+    bad = host.engine.run("new", {**WEB, "rollcall.port": "http"})
+    reason, = wait_until(reasons, 40)
+    assert "invalid file or container label" in reason and "rollcall.port=" in host.server.doctor()
+
+    bad.unlock.clear()  # After a restart, the agent reaches the server before it knows the labels.
+    host.agent.stop()
+    host.start_agent()
+    host.agent.wait_log("event=connected")
+    assert lasts(lambda: has_invalid_file(host), 1)
+    bad.unlock.set()
+    assert lasts(lambda: has_invalid_file(host), 3)
+
+    bad.exit()
+    host.wait_served(host.engine.run("corrected", WEB))
+    wait_until(lambda: not reasons())
 
 
 def test_a_long_list_ends_with_a_count(host):
