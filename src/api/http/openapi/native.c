@@ -180,7 +180,7 @@ const struct api_type api_native_types[] = {
         {"resolver_fault", "null or string", "The same for people, if it is a fault."},
         {"name_holder", "null or string", "The address of another host that has this one's name."},
         {"silent_since_us", "optional integer", "When a silent host was last heard. " TIME},
-        {"invalid_file", "boolean", "Whether the agent has an invalid service file or client.conf."},
+        {"invalid_file", "boolean", "Whether the agent has an invalid service file, client.conf or label."},
         {"addresses", "string", "Those of the host's interfaces, with commas between them."},
         {"skipped", "array of SkippedContainer", NULL},
         {"agent", "string", "The suffix of the agent's IDs."},

@@ -50,7 +50,8 @@ function host_row({key, name, instances, drains, report}) {
 function report_notes({address, version, resolver, resolver_fault, name_holder, invalid_file, silent_since_us, skipped}) {
   const facts = [address, `version ${version ?? "unknown"}`, `resolver ${resolver}`].join(", ")
   const problems = [silent_since_us && `silent since ${time_text(silent_since_us / 1000)}`, resolver_fault,
-    name_holder && `${name_holder} has the same name`, invalid_file && "a file is invalid",
+    name_holder && `${name_holder} has the same name`,
+    invalid_file && (skipped.length > 0 ? "a file or a label is invalid" : "a file is invalid"),
     ...skipped.map(({container, reason}) => `skips ${container}: ${reason}`)].filter(Boolean)
   return [h("small", {}, facts), ...problems.map((text) => h("b", {}, text))]
 }
