@@ -133,8 +133,11 @@ static void each_client(void *arg, access_client_fn *visit, void *visit_arg)
 
 static enum operator_verdict ask_kernel(void *arg, int fd)
 {
-    const struct server *s = arg;
-    return peer_judge(fd, &s->operators);
+    struct server *s = arg;
+    struct peer_operators operators = s->operators;
+    operators.each_client = each_client;
+    operators.arg = s;
+    return peer_judge(fd, &operators);
 }
 
 /* An insecure interface admits the whole network, so it would gain nothing by refusing the users of this host. */

@@ -9,11 +9,11 @@
 
 #include "platform/net/peer_user.h"
 
-#include <dirent.h>
 #include <linux/inet_diag.h>
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -21,6 +21,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/io/file.h"
+#include "base/minmax.h"
 #include "base/text/number.h"
 #include "base/xalloc.h"
 #include "platform/net/netlink.h"
@@ -113,19 +115,48 @@ bool peer_listener_user(const struct sockaddr *address, socklen_t len, uid_t *ou
     return true;
 }
 
-/* Judges a socket of the server's user, which counts unless this process has it open. */
-static enum operator_verdict judge_own_user(uint32_t inode)
+/* Returns a bound above all open descriptors, or 0 if it is unknown. */
+static size_t descriptor_table_size(void)
 {
-    DIR *descriptors = opendir("/proc/self/fd");
-    if (descriptors == NULL)
+    char status[1024]; /* The field is among the first lines. */
+    (void)file_read_start("/proc/self/status", 0, status, sizeof(status));
+    const char *field = strstr(status, "\nFDSize:\t");
+    return field != NULL ? (size_t)number_at_start(field + strlen("\nFDSize:\t")) : 0;
+}
+
+struct descriptor_table {
+    struct pollfd *at; /* by descriptor; `fd` is -1 for those that need no look */
+    size_t n;
+};
+
+static void skip_client(void *table, const struct access_client *client)
+{
+    struct descriptor_table *t = table;
+    if ((size_t)client->fd < t->n)
+        t->at[client->fd].fd = -1;
+}
+
+/* Judges a socket of the server's user, which counts unless this process has it open. There may be many thousand
+ * descriptors, so it looks neither at the connections of clients nor, thanks to one poll, at closed ones. */
+static enum operator_verdict judge_own_user(uint32_t inode, const struct peer_operators *o)
+{
+    struct descriptor_table t = {.n = descriptor_table_size()};
+    if (t.n == 0)
         return OPERATOR_UNSURE;
+    t.at = xcalloc(t.n, sizeof(*t.at));
+    for (size_t fd = 0; fd < t.n; fd++)
+        t.at[fd].fd = (int)fd;
+    o->each_client(o->arg, skip_client, &t);
+    (void)poll(t.at, MIN(t.n, (size_t)sysconf(_SC_OPEN_MAX)), 0); /* A failure only costs time. */
+
     bool is_own = false;
-    for (const struct dirent *entry = readdir(descriptors); entry != NULL; entry = readdir(descriptors)) {
+    for (size_t k = 0; k < t.n && !is_own; k++) {
         struct stat st;
-        if (fstat((int)number_at_start(entry->d_name), &st) == 0 && S_ISSOCK(st.st_mode))
-            is_own |= st.st_ino == inode;
+        bool may_be_own = t.at[k].fd >= 0 && t.at[k].revents != POLLNVAL;
+        if (may_be_own && fstat(t.at[k].fd, &st) == 0 && S_ISSOCK(st.st_mode))
+            is_own = st.st_ino == inode;
     }
-    closedir(descriptors);
+    free(t.at);
     return verdict_of(!is_own);
 }
 
@@ -150,7 +181,7 @@ static enum operator_verdict judge_tcp_peer(int fd, const struct sockaddr_storag
     if (rc != 0 || found.idiag_inode == 0 || found.idiag_state == TCP_LISTEN)
         return OPERATOR_NO;
     if (found.idiag_uid == geteuid())
-        return has_old_process(o) ? OPERATOR_UNSURE : judge_own_user(found.idiag_inode);
+        return has_old_process(o) ? OPERATOR_UNSURE : judge_own_user(found.idiag_inode, o);
     return verdict_of(is_operator_user(found.idiag_uid));
 }
 

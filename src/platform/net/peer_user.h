@@ -13,6 +13,8 @@
 struct peer_operators {
     gid_t group;       /* or PEER_NO_GROUP */
     pid_t old_process; /* the server that this process has replaced, or 0 */
+    void (*each_client)(void *arg, access_client_fn *visit, void *visit_arg); /* visits the open connections */
+    void *arg;
 };
 
 /* Says yes if the peer of a connected socket is root or the server's own user or, on a Unix socket, a member of the

@@ -4,6 +4,7 @@ is a process of the user that the test names."""
 import json
 import os
 import shutil
+import socket
 import tempfile
 from pathlib import Path
 
@@ -97,12 +98,22 @@ def test_user_cannot_move_the_secrets_of_a_check(server):
     assert run_as(ROOT, *put).stdout == ""
 
 
+def addresses_of(s):
+    host, port = s.http.rsplit(":", 1)
+    return (s.registry_host, s.registry_port), (host, int(port))
+
+
 def test_health_check_cannot_administer_the_server(server, public):
     s = server()
+    clients = [socket.create_connection(address) for _ in range(50) for address in addresses_of(s)]
+    for client in clients[:50]:  # The probe gets a descriptor that a client has had.
+        client.close()
     check = f'tcp://:{s.registry_port} body="FLUSH\\r\\n" match=NOPERM'
     assert cli(public, NOBODY, s, "register", "spy", "127.0.0.1", 80, "--id", "a", "--check", check).returncode == 0
     wait_until(lambda: instance(s, "spy", "a")["state"] != "starting")
     assert instance(s, "spy", "a")["state"] == "passing"
+    for client in clients:
+        client.close()
 
 
 def test_user_administers_its_own_server(public_program, server, public):
