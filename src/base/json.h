@@ -22,9 +22,17 @@ struct json {
     struct buf *out;
     unsigned depth;
     bool is_pretty;
-    bool has_member; /* The innermost open object or array is not empty. */
-    bool has_name;   /* json_name has written a key, and its value comes next. */
+    bool has_member;    /* The innermost open object or array is not empty. */
+    bool has_name;      /* json_name has written a key, and its value comes next. */
+    const char *wanted; /* See json_is_wanted. */
 };
+
+/* Returns false if the reader of this output has no use for the member `key`, which may be NULL. That is so if
+ * j->wanted is a text that does not contain the key. The caller may then save the work of writing the member. */
+static inline bool json_is_wanted(const struct json *j, const char *key)
+{
+    return j->wanted == NULL || key == NULL || strstr(j->wanted, key) != NULL;
+}
 
 static inline struct json json_begin(struct buf *out, bool is_pretty) /* The writer borrows and appends to `out`. */
 {

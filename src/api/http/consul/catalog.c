@@ -60,12 +60,10 @@ static struct name_set *open_set(struct http_call *call)
 
 /* ── instances of one service ── */
 
-/* Writes an instance as an element of catalog/service. Returns false, and writes nothing, if ?filter excludes it. */
-static bool write_entry(struct http_call *call, struct json *j, struct instance *i)
+/* Writes an instance as an element of catalog/service. */
+static void write_entry(struct http_call *call, struct json *j, const struct instance *i)
 {
     char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
-    struct http_mark mark = http_filter_mark(j);
-
     json_open(j, NULL, '{');
     consul_write_node_members(j, call->server, i, NULL);
     consul_write_node_meta(j, "NodeMeta", i);
@@ -84,14 +82,18 @@ static bool write_entry(struct http_call *call, struct json *j, struct instance 
     json_uint(j, "CreateIndex", http_index(call->server, i->revision));
     json_uint(j, "ModifyIndex", http_index(call->server, i->revision));
     json_close(j, '}');
+}
 
-    return consul_keep_if_matching(call, j, &mark);
+/* Returns true if the instance passes ?node-meta, and its element of catalog/service passes ?filter. */
+static bool is_selected(struct http_call *call, struct json *j, const struct instance *i)
+{
+    return consul_has_node_meta(call, i) && consul_passes_filter(call, j, i, write_entry);
 }
 
 /* Writes the instance if it passes ?tag, ?node-meta and ?filter, and belongs to the current pass of ?near. */
 static void list_instance(struct http_call *call, struct json *j, struct instance *i)
 {
-    if (consul_has_tags(call, i) && consul_has_node_meta(call, i) && consul_is_in_pass(call, i))
+    if (consul_has_tags(call, i) && consul_is_in_pass(call, i) && is_selected(call, j, i))
         write_entry(call, j, i);
 }
 
@@ -102,21 +104,6 @@ enum http_outcome consul_catalog_service(struct http_call *call)
 }
 
 /* ── services: their names, and the tags of all their instances ── */
-
-/* Returns true if the instance passes ?node-meta and ?filter. The filter applies to the instance's catalog entry, which
- * is not part of this response, so the entry is written and then discarded. */
-static bool is_selected(struct http_call *call, struct json *j, struct instance *i)
-{
-    if (!consul_has_node_meta(call, i))
-        return false;
-    const char *filter = http_param(call, "filter");
-    if (cstr_is_empty(filter))
-        return true;
-    struct http_mark mark = http_filter_mark(j);
-    bool is_match = write_entry(call, j, i);
-    http_filter_rewind(j, &mark);
-    return is_match;
-}
 
 /* Adds the instance's tags to the array of its service, which the first selected instance opens. While that array is
  * open, the list has a set of the tags written so far. */
@@ -195,13 +182,20 @@ static const struct instance *find_node_description(const struct http_call *call
  * written once, at the first of them in the list. */
 static void list_node(struct http_call *call, struct json *j, struct instance *i)
 {
-    const uint64_t key = open_set(call)->key;
-    bool has_claim = attribute_count(i->spec, ATTRIBUTE_HOST_NAME) > 0; /* Its node then takes long to decide. */
-    if (has_claim && !insert_hash(open_set(call), consul_node_description(i, key)))
+    uint64_t alike = http_ids_node_description(call->server->ids, i); /* A node's name takes long to decide. */
+    if (alike != 0 && !insert_hash(open_set(call), alike))
         return;
+
+    const uint64_t key = open_set(call)->key;
     const char *node = consul_node_name(call->server, i);
     if (consul_is_server(call->server, node) || !insert_hash(open_set(call), consul_node_hash(node, key)))
         return;
+    if (http_ids_node_is_only(call->server->ids, node, alike)) { /* Any of its instances will do. */
+        if (!consul_is_on_reserved_node(call->server, i))
+            write_node(call, j, i, node);
+        return;
+    }
+
     const struct instance *description = find_node_description(call, node);
     if (description != NULL)
         write_node(call, j, description, NULL);
@@ -262,7 +256,7 @@ static void open_node(struct http_call *call, struct json *j)
     else if (consul_is_server(s, call->args[0]))
         consul_write_node(j, "Node", s, NULL, s->node);
     else
-        consul_write_node(j, "Node", s, find_node_description(call, call->args[0]), s->node);
+        consul_write_node(j, "Node", s, find_node_description(call, call->args[0]), NULL);
     json_open(j, "Services", lists_services_in_array(call) ? '[' : '{');
 }
 

@@ -41,7 +41,7 @@ enum check_status consul_own_status(const struct instance *i);
 typedef void consul_node_fn(struct http_call *call, struct json *j, const struct node_info *node);
 void consul_each_node(struct http_call *call, struct json *j, consul_node_fn *each);
 /* Adds a node's ID, name, addresses and datacenter to an open object. The node is that of `i` or, if `i` is NULL, the
- * server called `name`. */
+ * server called `name`. With an instance, `name` is NULL or the result of consul_node_name. */
 void consul_write_node_members(struct json *j, const struct http_server *s, const struct instance *i, const char *name);
 /* Writes the metadata of the instance's node, or of a server if `i` is NULL. It is null for an external node (from
  * catalog/register) that has none. */
@@ -83,6 +83,10 @@ bool consul_is_on_node(const struct http_server *s, const struct instance *i, co
 /* Applies ?filter to the element written since `mark`: returns true if it is kept, or discards it and returns false.
  * Adds the effort to call->filter_cost, which shortens the current slice of the list. */
 bool consul_keep_if_matching(struct http_call *call, struct json *j, const struct http_mark *mark);
+
+typedef void consul_element_fn(struct http_call *call, struct json *j, const struct instance *i);
+/* Returns whether the element that `write` would add passes ?filter. Writes nothing. */
+bool consul_passes_filter(struct http_call *call, struct json *j, const struct instance *i, consul_element_fn *write);
 
 /* ── unsupported.c ── */
 

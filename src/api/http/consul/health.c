@@ -41,16 +41,9 @@ static bool is_selected(const struct http_call *call, const struct instance *i)
     return consul_has_tags(call, i) && consul_has_node_meta(call, i) && consul_is_in_pass(call, i);
 }
 
-/* Writes an instance as an element of health/service, with its node and checks, unless the request excludes it. The
- * node's serfHealth check comes first; an external node has none. */
-static void write_entry(struct http_call *call, struct json *j, struct instance *i)
+/* The node's serfHealth check comes first; an external node has none. */
+static void write_checks_of_entry(struct http_call *call, struct json *j, const struct instance *i)
 {
-    if (!is_selected(call, i))
-        return;
-    struct http_mark mark = http_filter_mark(j);
-    json_open(j, NULL, '{');
-    consul_write_node(j, "Node", call->server, i, NULL);
-    consul_write_service(j, "Service", call->server, i);
     json_open(j, "Checks", '[');
     if (!consul_is_external(i)) {
         bool is_owner_down = i->remote_owner != NULL && !i->remote_owner->is_live;
@@ -62,8 +55,23 @@ static void write_entry(struct http_call *call, struct json *j, struct instance 
     for (uint16_t k = 0; consul_check_at(i, overall, k, &check); k++)
         consul_write_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
     json_close(j, ']');
+}
+
+/* Writes an instance as an element of health/service, with its node and checks. */
+static void write_entry(struct http_call *call, struct json *j, const struct instance *i)
+{
+    json_open(j, NULL, '{');
+    consul_write_node(j, "Node", call->server, i, NULL);
+    consul_write_service(j, "Service", call->server, i);
+    if (json_is_wanted(j, "Checks"))
+        write_checks_of_entry(call, j, i);
     json_close(j, '}');
-    consul_keep_if_matching(call, j, &mark);
+}
+
+static void list_instance(struct http_call *call, struct json *j, struct instance *i)
+{
+    if (is_selected(call, i) && consul_passes_filter(call, j, i, write_entry))
+        write_entry(call, j, i);
 }
 
 /* GET /v1/health/service/NAME: lists the selected instances with their nodes and checks. Supports blocking queries. */
@@ -72,7 +80,7 @@ enum http_outcome consul_health_service(struct http_call *call)
     const char *passing = http_param(call, "passing");
     if (!cstr_is_empty(passing) && http_parse_bool(passing) < 0)
         return http_fail(call, 400, "Invalid value for ?passing: \"%.40s\"; use true or false", passing);
-    static const struct http_list_kind kind = {.bracket = '[', .instance = write_entry, .next = next_pass};
+    static const struct http_list_kind kind = {.bracket = '[', .instance = list_instance, .next = next_pass};
     return consul_list_instances(call, &kind);
 }
 

@@ -668,6 +668,20 @@ struct instance *http_ids_node_next(const struct http_server *s, const struct in
     return NULL;
 }
 
+uint64_t http_ids_node_description(const struct http_ids *ids, const struct instance *i)
+{
+    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, hash_of_instance(ids, i))
+        if (e->instance == i && e->kind == ENTRY_NODE)
+            return e->description;
+    return 0;
+}
+
+bool http_ids_node_is_only(const struct http_ids *ids, const char *node, uint64_t description)
+{
+    const struct consul_id_entry *newest = first_entry(ids, ENTRY_NODE, node);
+    return newest != NULL && newest->n_differences == 0 && newest->description == description;
+}
+
 bool http_ids_node_is_uniform(const struct http_ids *ids, const char *node)
 {
     return is_uniform(first_entry(ids, ENTRY_NODE, node));
@@ -702,8 +716,8 @@ char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX])
     const char *id = spec_meta(i->spec, META_ID);
     if (id != NULL)
         snprintf(out, HTTP_ID_MAX, "%s", id);
-    else
-        snprintf(out, HTTP_ID_MAX, "%s:%s", i->service->name, i->spec->id);
+    else /* This is in each element of a list, and snprintf would take several times as long. */
+        strcpy(stpcpy(stpcpy(out, i->service->name), ":"), i->spec->id);
     return out;
 }
 

@@ -51,6 +51,10 @@ struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node)
 struct instance *http_ids_node_instance(const struct http_server *s, const char *node);
 /* Returns the next older instance of the same node, or NULL. */
 struct instance *http_ids_node_next(const struct http_server *s, const struct instance *i);
+/* Returns the instance's consul_node_description under a secret key, or 0 if it records no node. */
+uint64_t http_ids_node_description(const struct http_ids *ids, const struct instance *i);
+/* Returns true if the node has instances, and they all have this result of http_ids_node_description. */
+bool http_ids_node_is_only(const struct http_ids *ids, const char *node, uint64_t description);
 /* Returns true if the node has several instances, and they all describe it alike. */
 bool http_ids_node_is_uniform(const struct http_ids *ids, const char *node);
 /* Returns the instance whose author owns the node's name, or NULL if there are only guests from catalog/register. */

@@ -28,13 +28,26 @@
 
 /* ── servers ── */
 
+/* Writes the lowest n digits and a hyphen, and returns their end. snprintf would take a fifth of a listing's time. */
+static char *put_hex_group(char *out, uint64_t value, size_t n)
+{
+    for (size_t k = n; k-- > 0; value >>= 4)
+        out[k] = "0123456789abcdef"[value & 0xf];
+    out[n] = '-';
+    return out + n + 1;
+}
+
 char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX])
 {
     uint64_t a = hash_text(name, 1);
     uint64_t b = hash_text(name, 2);
     /* The constants are the version and the variant of a random UUID (RFC 9562, section 5.4). */
-    snprintf(out, CONSUL_NODE_ID_MAX, "%08" PRIx64 "-%04" PRIx64 "-4%03" PRIx64 "-%04" PRIx64 "-%012" PRIx64, a >> 32,
-             (a >> 16) & 0xffff, a & 0xfff, 0x8000 | (b >> 50), b & UINT64_C(0xffffffffffff));
+    char *at = put_hex_group(out, a >> 32, 8);
+    at = put_hex_group(at, a >> 16, 4);
+    at = put_hex_group(at, 0x4000 | (a & 0xfff), 4);
+    at = put_hex_group(at, 0x8000 | (b >> 50), 4);
+    at = put_hex_group(at, b, 12);
+    at[-1] = '\0';
     return out;
 }
 

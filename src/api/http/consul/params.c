@@ -156,3 +156,19 @@ bool consul_keep_if_matching(struct http_call *call, struct json *j, const struc
     }
     return http_filter_apply(text, call->route->selectors, j, mark);
 }
+
+/* The filter needs only the members that it names, which are a small part of a service's element. */
+bool consul_passes_filter(struct http_call *call, struct json *j, const struct instance *i, consul_element_fn *write)
+{
+    const char *filter = http_param(call, "filter");
+    if (cstr_is_empty(filter))
+        return true;
+
+    struct http_mark mark = http_filter_mark(j);
+    bool has_escapes = strchr(filter, '\\') != NULL; /* They could spell a name. */
+    j->wanted = has_escapes ? NULL : filter;
+    write(call, j, i);
+    bool is_match = consul_keep_if_matching(call, j, &mark);
+    http_filter_rewind(j, &mark);
+    return is_match;
+}

@@ -189,7 +189,7 @@ static const char *address_of_node(const struct http_server *s, const struct ins
 void consul_write_node_members(struct json *j, const struct http_server *s, const struct instance *i, const char *name)
 {
     char id[CONSUL_NODE_ID_MAX], buffer[ADDRESS_TEXT_MAX];
-    if (i != NULL)
+    if (name == NULL)
         name = consul_node_name(s, i);
     const char *address = address_of_node(s, i, name, buffer);
     json_text(j, "ID", consul_node_id(name, id));
@@ -198,7 +198,7 @@ void consul_write_node_members(struct json *j, const struct http_server *s, cons
     json_text(j, "Datacenter", s->datacenter);
     if (consul_is_external(i))
         json_text(j, "TaggedAddresses", NULL);
-    else
+    else if (json_is_wanted(j, "TaggedAddresses"))
         node_tagged_addresses(j, address);
 }
 
@@ -212,6 +212,8 @@ static bool has_node_meta(const struct instance_spec *spec)
 
 void consul_write_node_meta(struct json *j, const char *key, const struct instance *i)
 {
+    if (!json_is_wanted(j, key))
+        return;
     bool has_agent = !consul_is_external(i);
     if (!has_agent && !has_node_meta(i->spec)) {
         json_text(j, key, NULL);
@@ -232,6 +234,8 @@ void consul_write_node_meta(struct json *j, const char *key, const struct instan
 void consul_write_node(struct json *j, const char *key, const struct http_server *s, const struct instance *i,
                        const char *name)
 {
+    if (!json_is_wanted(j, key))
+        return;
     json_open(j, key, '{');
     consul_write_node_members(j, s, i, name);
     consul_write_node_meta(j, "Meta", i);
@@ -244,6 +248,8 @@ void consul_write_node(struct json *j, const char *key, const struct http_server
 
 void consul_write_tags(struct json *j, const char *key, const struct instance *i)
 {
+    if (!json_is_wanted(j, key))
+        return;
     json_open(j, key, '[');
     for (uint16_t k = 0; k < i->spec->n_tags; k++)
         json_text(j, NULL, i->spec->more->tags[k]);
@@ -296,6 +302,8 @@ static void default_tagged_addresses(struct json *j, const struct instance *i)
 
 void consul_write_tagged_addresses(struct json *j, const char *key, const struct instance *i)
 {
+    if (!json_is_wanted(j, key))
+        return;
     json_open(j, key, '{');
     if (!i->spec->has_host)
         default_tagged_addresses(j, i);
@@ -320,6 +328,8 @@ static bool has_user_meta(const struct instance_spec *spec)
 
 void consul_write_meta(struct json *j, const char *key, const struct instance *i, bool is_null_if_empty)
 {
+    if (!json_is_wanted(j, key))
+        return;
     if (is_null_if_empty && !has_user_meta(i->spec)) {
         json_text(j, key, NULL);
         return;
@@ -335,6 +345,8 @@ void consul_write_meta(struct json *j, const char *key, const struct instance *i
 
 void consul_write_weights(struct json *j, const char *key, const struct instance *i)
 {
+    if (!json_is_wanted(j, key))
+        return;
     json_open(j, key, '{');
     json_uint(j, "Passing", instance_weight(i));
     uint16_t weight = spec_warning_weight(i->spec, 1);
@@ -357,6 +369,8 @@ void consul_write_locality(struct json *j, const struct instance *i)
 
 void consul_write_proxy(struct json *j, const char *proxy, const char *connect)
 {
+    if (!json_is_wanted(j, proxy) && !json_is_wanted(j, connect))
+        return;
     json_open(j, proxy, '{');
     json_text(j, "Mode", "");
     json_open(j, "MeshGateway", '{');
@@ -371,6 +385,8 @@ void consul_write_proxy(struct json *j, const char *proxy, const char *connect)
 void consul_write_service(struct json *j, const char *key, const struct http_server *s, const struct instance *i)
 {
     char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
+    if (!json_is_wanted(j, key))
+        return;
     json_open(j, key, '{');
     json_text(j, "ID", http_service_id(i, id));
     json_text(j, "Service", i->service->name);

@@ -24,8 +24,8 @@ static int parse_plain(const char *text, struct override_host *out, struct err *
     int rc = address_parse(text, address, e);
     if (rc != 0)
         return rc;
-    if (address->has_v4)
-        inet_ntop(AF_INET, address->v4, out->text, sizeof(out->text));
+    if (address->has_v4) /* inet_pton accepts only one spelling, and inet_ntop is slow. */
+        strcpy(out->text, text);
     else if (address->has_v6)
         inet_ntop(AF_INET6, address->v6, out->text, sizeof(out->text));
     else if (resembles_ipv4(text))
