@@ -115,13 +115,14 @@ static bool may_see(const struct render_context *context, const struct listed_ho
     return is_own || access_allows(context->client, RIGHT_READ, NULL) || is_in_use(context, address);
 }
 
-static void consider_agent(void *arg, const struct listed_host *agent)
+/* Returns true if the search has failed. */
+static bool consider_agent(void *arg, const struct listed_host *agent)
 {
     struct host_search *s = arg;
     struct override_host buffer;
     const char *address = canonical(agent->report.address, &buffer);
     if (address[0] == '\0' || !is_wanted_agent(s, agent, address) || !may_see(s->context, agent, address))
-        return;
+        return false;
 
     s->out->is_known = true;
     bool is_ambiguous = s->candidates.n > 0 && strcmp(s->candidates.items[0], address) != 0;
@@ -131,6 +132,7 @@ static void consider_agent(void *arg, const struct listed_host *agent)
                  s->wanted.text);
     else
         host_keys_add_agent(s->context, agent, &s->candidates);
+    return is_ambiguous;
 }
 
 /* Returns the only node at the address, or NULL. Several can share a host. */
@@ -162,25 +164,23 @@ static void consider_nodes(struct host_search *s)
 
 struct keeper_search {
     const char *keeper, *address;
-    bool is_shared;
 };
 
-static void compare_keeper(void *arg, const struct listed_host *agent)
+static bool shares_keeper(void *arg, const struct listed_host *agent)
 {
-    struct keeper_search *s = arg;
+    const struct keeper_search *s = arg;
     struct override_host buffer;
     char keeper[ADDRESS_TEXT_MAX];
     bool is_elsewhere = strcmp(canonical(agent->report.address, &buffer), s->address) != 0;
-    s->is_shared |= is_elsewhere && strcmp(keeper_of(agent, keeper), s->keeper) == 0;
+    return is_elsewhere && strcmp(keeper_of(agent, keeper), s->keeper) == 0;
 }
 
 /* Returns whether an agent at another address has this TOKEN@HOST too, as behind NAT. */
 static bool is_shared_keeper(const struct host_search *s, const char *key)
 {
     struct keeper_search search = {.keeper = key, .address = s->candidates.items[0]};
-    if (strchr(key, '@') != NULL)
-        host_reports_each(s->context->host_reports, compare_keeper, &search);
-    return search.is_shared;
+    const char *token_end = strrchr(key, '@');
+    return token_end != NULL && host_reports_search(s->context->host_reports, token_end + 1, shares_keeper, &search);
 }
 
 /* Returns whether the drain of the host needs a key beside those that it has. */
@@ -236,7 +236,7 @@ int host_keys_find(const struct render_context *context, const char *text, enum 
     s.is_by_name = !s.wanted.address.has_v4 && !s.wanted.address.has_v6;
     bool has_token = s.wanted.prefix_len > 0;
     if (!has_token && context->host_reports != NULL)
-        host_reports_each(context->host_reports, consider_agent, &s);
+        (void)host_reports_search(context->host_reports, s.wanted.text, consider_agent, &s);
     if (out->obstacle[0] != '\0')
         return 0;
     if (!has_token)

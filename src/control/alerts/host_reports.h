@@ -81,4 +81,9 @@ void host_reports_each(const struct host_reports *all, listed_host_fn *visit, vo
 /* The same, but only for those that have reported skipped containers. */
 void host_reports_each_skipping(const struct host_reports *all, listed_host_fn *visit, void *arg);
 
+typedef bool host_test_fn(void *arg, const struct listed_host *host);
+/* Calls `test` for the listed agents whose name, address or reporter.host is `text` in any spelling, until it returns
+ * true. Returns whether it has. `text` has fewer than ADDRESS_TEXT_MAX bytes. */
+bool host_reports_search(const struct host_reports *all, const char *text, host_test_fn *test, void *arg);
+
 #endif

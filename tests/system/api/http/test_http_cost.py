@@ -1,5 +1,6 @@
 """A request about one host, or for the failed checks, costs no more in a larger registry, and watchers share a list."""
 
+import itertools
 import json
 
 import pytest
@@ -26,6 +27,7 @@ def call(s, host, method, path, body=None):
 
 def register(s, host, name="web"):
     call(s, host, "PUT", "agent/service/register", {"Name": name, "Port": 80, "Check": TTL, "Meta": dict([UNTRIED])})
+    s.call("HOSTINFO", f"agent{host}", f"host{host}", address(host), "4.0.0", "fresh")
 
 
 def cost_of_change(counted, path, n_watchers, change, wakes=True):
@@ -86,3 +88,25 @@ def test_cost_follows_the_result(server, tmp_path):
         one, several = (cost_of_change(counted, path, n, lambda host=MANY + 2 * k + (n > 1): register(s, host))
                         for n in (1, WATCHERS))
         assert several < 3 * one, path
+
+
+def test_a_list_costs_little_for_the_instances_that_it_omits(server, tmp_path):
+    counted = Counter(tmp_path)
+    s = counted.start(server)
+
+    def fill(ports):
+        pipeline = s.redis().pipeline(transaction=False)
+        for host, port in itertools.product(range(40), ports):
+            pipeline.execute_command("REGISTER", "web", address(host), port, "META", *UNTRIED, "CHECK", "ttl 1h",
+                                     "HOST_NAME", f"host{host}", "HOST_ADDRESS", address(host))
+        pipeline.execute()
+
+    def cost(path):
+        return counted.of_server(lambda: call(s, 0, "GET", path))
+
+    fill([1])
+    cost("health/service/web")  # The first request also resolves symbols.
+    one_entry_each = cost("catalog/service/web")
+    fill(range(2, 11))
+    assert cost("catalog/nodes") < one_entry_each
+    assert cost("health/service/web?filter=Service.Port==99") < 0.5 * cost("health/service/web")
