@@ -6,11 +6,10 @@
 
 int service_file_compare(const struct service_file_item *a, const struct service_file_item *b)
 {
-    char x[INSTANCE_ID_MAX + 1], y[INSTANCE_ID_MAX + 1];
-    int rc = strcmp(label_fold(a->service, x), label_fold(b->service, y));
+    int rc = label_compare(a->service, b->service);
     if (rc != 0)
         return rc;
-    return strcmp(label_fold(a->spec->id, x), label_fold(b->spec->id, y));
+    return label_compare(a->spec->id, b->spec->id);
 }
 
 /* Orders pointers to items like service_file_compare, and equal instances by their position in the file. */

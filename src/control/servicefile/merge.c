@@ -88,7 +88,8 @@ void service_files_merge(struct service_file *const *files, size_t n, const stru
     json_t *by_id = index_checks(files, n);
     json_t *orphans = xcheck(json_copy(by_id));
     for (size_t i = 0; i < n; i++) {
-        if (files[i]->parts.service_ids == NULL)
+        bool may_gain_or_lose = json_object_size(by_id) > 0 || files[i]->parts.outside_checks != NULL;
+        if (files[i]->parts.service_ids == NULL || !may_gain_or_lose)
             continue;
         json_t *checks = collect_checks(by_id, files[i], orphans);
         merge_into(files[i], checks, o, sink);

@@ -39,13 +39,18 @@ uint64_t spec_key(const char *service, const char *id)
     return hash_text(label_fold(id, folded), service_hash);
 }
 
-bool label_equal(const char *a, const char *b)
+int label_compare(const char *a, const char *b)
 {
-    while (*a != '\0' && fold_char(*a) == fold_char(*b)) {
+    while (*a != '\0' && (*a == *b || fold_char(*a) == fold_char(*b))) {
         a++;
         b++;
     }
-    return *a == '\0' && *b == '\0';
+    return (unsigned char)fold_char(*a) - (unsigned char)fold_char(*b);
+}
+
+bool label_equal(const char *a, const char *b)
+{
+    return label_compare(a, b) == 0;
 }
 
 /* Returns whether `s` is 1 to `max` letters and digits. Characters from `inner` are allowed except at the ends. */

@@ -277,7 +277,8 @@ char *decimal_put(char *out, uint16_t n);
 char *label_fold(const char *in, char *out);
 /* Returns a hash of an instance's folded names, which must be valid. */
 uint64_t spec_key(const char *service, const char *id);
-bool label_equal(const char *a, const char *b); /* Compares two labels as if they were normalized. */
+bool label_equal(const char *a, const char *b);  /* Compares two labels as if they were normalized. */
+int label_compare(const char *a, const char *b); /* Orders them likewise, as strcmp would. */
 /* Returns ERR_BADARG unless `name` is 1 to SERVICE_NAME_MAX letters and digits, with '-', '_' and '.' inside. This is
  * the rule for stored data, and for requests that refer to a service which may exist. */
 int stored_service_name_check(const char *name, struct err *e) MUST_CHECK;
