@@ -4,9 +4,11 @@
  * nothing records it, so a restore names every token that it brings back. */
 #include "cli/backup/private_settings.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/text/utf8.h"
+#include "base/xalloc.h"
 #include "cli/json.h"
 #include "model/registry/setting/shared_config.h"
 
@@ -142,14 +144,26 @@ static int send_write(struct private_restore *r, const char *const *argv, size_t
     return r->is_dry_run ? CLI_OK : send_request(r, argv, n, REPLY_TEXT);
 }
 
-static const struct reply *find_stored(const struct reply *tokens, const char *name)
+static int compare_names(const void *a, const void *b)
 {
-    for (size_t i = 0; i < tokens->n; i++) {
-        const struct reply *token = &tokens->items[i];
-        if (strcmp(reply_field_text(token, "name", ""), name) == 0 && hash_of(token) != NULL)
-            return token;
-    }
-    return NULL;
+    return strcmp(reply_field_text(a, "name", ""), reply_field_text(b, "name", ""));
+}
+
+/* Orders a name and a token. */
+static int compare_to_name(const void *name, const void *token)
+{
+    return strcmp(name, reply_field_text(token, "name", ""));
+}
+
+/* Returns the stored ones among the server's tokens, sorted by name. The caller frees only the array `items`. */
+static struct reply sort_stored(const struct reply *tokens)
+{
+    struct reply stored = {.type = REPLY_LIST, .items = xcalloc(tokens->n, sizeof(*tokens->items))};
+    for (size_t i = 0; i < tokens->n; i++)
+        if (hash_of(&tokens->items[i]) != NULL)
+            stored.items[stored.n++] = tokens->items[i];
+    qsort(stored.items, stored.n, sizeof(*stored.items), compare_names);
+    return stored;
 }
 
 /* `present` is the server's token of that name, or NULL. */
@@ -198,15 +212,19 @@ static int restore_tokens(struct private_restore *r, const struct reply *present
         return cli_fail(CLI_OK, "the backup's tokens are not restored, because the server has no token yet; create "
                                 "one with `rollcall token create NAME admin`, and restore again");
     }
-    for (size_t i = 0; i < r->file->n_tokens; i++) {
+
+    struct reply stored = sort_stored(present);
+    int status = CLI_OK;
+    for (size_t i = 0; i < r->file->n_tokens && status == CLI_OK; i++) {
         const struct backup_token *t = &r->file->tokens[i];
-        const struct reply *namesake = find_stored(present, t->name);
+        const struct reply *namesake = bsearch(t->name, stored.items, stored.n, sizeof(*stored.items), compare_to_name);
         bool is_revoked = t->rights[0] == '\0';
-        int status = is_revoked ? restore_revocation(r, t, namesake) : restore_token(r, t, namesake);
-        if (status != CLI_OK && status != CLI_REFUSED)
-            return status;
+        status = is_revoked ? restore_revocation(r, t, namesake) : restore_token(r, t, namesake);
+        if (status == CLI_REFUSED) /* It has been counted, and does not concern the other tokens. */
+            status = CLI_OK;
     }
-    return CLI_OK;
+    free(stored.items);
+    return status;
 }
 
 /* Returns the text of shared settings without its first line, which has the version. */

@@ -59,6 +59,26 @@ int backup_skip_invalid(struct decoder *d, const struct service_file_options *o,
     return 0;
 }
 
+/* Returns true if the text from `first` on has one object per line, and then BACKUP_END. */
+static bool has_object_per_line(const char *first, const char *text_end, bool needs_commas)
+{
+    const char *end = text_end - strlen(BACKUP_END);
+    if (end < first || memcmp(end, BACKUP_END, strlen(BACKUP_END)) != 0)
+        return false;
+
+    for (const char *line = first; line < end;) {
+        const char *newline = memchr(line, '\n', (size_t)(end - line));
+        if (newline == NULL || strncmp(line, "  {", 3) != 0)
+            return false;
+        bool has_comma = newline[-1] == ',';
+        bool is_last = newline + 1 == end;
+        if (newline[has_comma ? -2 : -1] != '}' || (needs_commas && has_comma == is_last))
+            return false;
+        line = newline + 1;
+    }
+    return true;
+}
+
 const char *backup_find_instances(const char *text, size_t len)
 {
     static const char start[] = "{\"backup\": ";
@@ -66,22 +86,20 @@ const char *backup_find_instances(const char *text, size_t len)
     if (len < strlen(start) || memcmp(text, start, strlen(start)) != 0)
         return NULL;
 
-    const char *end = text + len - strlen(BACKUP_END);
-    const char *first = memmem(text, (size_t)(end - text), list, strlen(list));
-    if (first == NULL || memcmp(end, BACKUP_END, strlen(BACKUP_END)) != 0)
+    const char *first = memmem(text, len, list, strlen(list));
+    if (first == NULL)
         return NULL;
-
     first += strlen(list);
-    for (const char *line = first; line < end;) {
-        const char *newline = memchr(line, '\n', (size_t)(end - line));
-        if (newline == NULL || strncmp(line, "  {", 3) != 0)
-            return NULL;
-        const char *last = newline[-1] == ',' ? newline - 2 : newline - 1;
-        if (*last != '}')
-            return NULL;
-        line = newline + 1;
-    }
-    return first;
+    return has_object_per_line(first, text + len, false) ? first : NULL;
+}
+
+const char *export_find_instances(const char *text, size_t len)
+{
+    static const char start[] = "{\"services\": [\n";
+    if (len < strlen(start) || memcmp(text, start, strlen(start)) != 0)
+        return NULL;
+    const char *first = text + strlen(start);
+    return has_object_per_line(first, text + len, true) ? first : NULL;
 }
 
 /* If *text, which is from `p`, has U+FFFD, this warns, points *text to a copy with '?' instead, and returns true. */

@@ -27,5 +27,7 @@ int backup_skip_invalid(struct decoder *d, const struct service_file_options *o,
 /* Returns the first line with an instance if `text` is a complete backup in the layout that `rollcall backup` writes,
  * and otherwise NULL. Each line from there on has one object, up to the final BACKUP_END. */
 const char *backup_find_instances(const char *text, size_t len);
+/* Likewise for the layout of `rollcall export`. The text is then valid JSON if each of those lines is. */
+const char *export_find_instances(const char *text, size_t len);
 
 #endif

@@ -699,11 +699,17 @@ static int read_document(struct service_reader *r, size_t len)
     return rc;
 }
 
-/* Reads the text of r->decoder as one instance of a backup. */
-static int read_backup_line(struct service_reader *r, size_t len)
+/* Reads the text of r->decoder as the element `index` of "services". */
+static int read_line(struct service_reader *r, size_t len, size_t index)
 {
+    const struct json_pos root = {.up = NULL}, services = {.up = &root, .key = "services"};
     struct field_value v = {.field = NULL};
     int rc = json_source_parse(&r->decoder.text, len, &v.pos);
+    if (!r->decoder.is_backup) { /* Messages about a backup name the instance instead of its path. */
+        v.pos.up = &services;
+        v.pos.index = index;
+    }
+
     if (rc == 0)
         rc = read_listed_service(r, &v);
     else
@@ -712,9 +718,9 @@ static int read_backup_line(struct service_reader *r, size_t len)
     return rc;
 }
 
-/* Reads a backup one instance at a time, because the tree of a whole document takes up to 17 times its size.
- * `instances` is the result of backup_find_instances. */
-static int read_backup(struct service_reader *r, const char *instances, size_t len)
+/* Reads a backup or an export one instance at a time, because the tree of a whole document takes up to 17 times its
+ * size. `instances` is the result of backup_find_instances or export_find_instances. */
+static int read_lines(struct service_reader *r, const char *instances, size_t len)
 {
     struct json_source *source = &r->decoder.text;
     struct json_source whole = *source;
@@ -726,6 +732,7 @@ static int read_backup(struct service_reader *r, const char *instances, size_t l
     buf_fini(&head);
 
     const char *end = whole.text + len - strlen(BACKUP_END);
+    size_t index = 0;
     for (const char *line = instances; rc == 0 && line < end;) {
         const char *newline = memchr(line, '\n', (size_t)(end - line));
         const char *object_end = newline[-1] == ',' ? newline - 1 : newline;
@@ -733,7 +740,7 @@ static int read_backup(struct service_reader *r, const char *instances, size_t l
         source->text = line;
         source->counted = NULL;
         source->lines_before = json_pos_line(&whole, &(struct json_pos){.at = line}) - 1;
-        rc = read_backup_line(r, (size_t)(object_end - line));
+        rc = read_line(r, (size_t)(object_end - line), index++);
         line = newline + 1;
     }
     *source = whole;
@@ -773,13 +780,29 @@ static int report_hcl(const struct service_file_options *o, struct buf *warnings
     return 0;
 }
 
+/* Like service_file_parse. It reads one line at a time from `instances` on, unless that is NULL. */
+static int parse_json(const struct json_source *source, size_t len, const char *instances,
+                      const struct service_file_options *o, struct service_file *out)
+{
+    struct service_reader r = {.decoder.text = *source, .options = o, .file = out};
+    list_init(&r.top);
+    int rc = instances != NULL ? read_lines(&r, instances, len) : read_document(&r, len);
+    if (rc == 0)
+        rc = items_reject_duplicates(&r.decoder, o, out);
+    if (rc == 0 && o->keeps_parts)
+        keep_text(&r, len);
+
+    if (rc != 0)
+        service_file_fini(out);
+    arena_fini(&r.decoder.arena);
+    return rc;
+}
+
 int service_file_parse(const char *text, size_t len, const struct service_file_options *o, struct service_file *out,
                        struct buf *warnings, struct err *e)
 {
-    struct service_reader r = {
-        .decoder.text = {.label = o->label, .text = text, .warnings = warnings, .err = e}, .options = o, .file = out};
+    const struct json_source source = {.label = o->label, .text = text, .warnings = warnings, .err = e};
     *out = (struct service_file){.n = 0};
-    list_init(&r.top);
 
     const char *extension = strrchr(o->label, '.');
     if (cstr_equal(extension, ".hcl") && !o->is_restore)
@@ -790,18 +813,18 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
                        o->label);
         return 0;
     }
+    if (o->is_restore)
+        return parse_json(&source, len, backup_find_instances(text, len), o, out);
 
-    const char *instances = o->is_restore ? backup_find_instances(text, len) : NULL;
-    int rc = instances != NULL ? read_backup(&r, instances, len) : read_document(&r, len);
-    if (rc == 0)
-        rc = items_reject_duplicates(&r.decoder, o, out);
-    if (rc == 0 && o->keeps_parts)
-        keep_text(&r, len);
+    const char *instances = o->outside_checks == NULL ? export_find_instances(text, len) : NULL;
+    size_t warnings_len = warnings != NULL ? warnings->len : 0;
+    if (instances != NULL && parse_json(&source, len, instances, o, out) == 0)
+        return 0;
 
-    if (rc != 0)
-        service_file_fini(out);
-    arena_fini(&r.decoder.arena);
-    return rc;
+    /* After an edit, a line may have more or less than one instance. */
+    if (warnings != NULL)
+        warnings->len = warnings_len;
+    return parse_json(&source, len, NULL, o, out);
 }
 
 static void parts_fini(struct service_file_parts *parts)

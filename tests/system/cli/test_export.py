@@ -76,6 +76,20 @@ def test_export_import_round_trip(server):
     assert other.call("LIST", "user_service")[0][:6] == one.call("LIST", "user_service")[0][:6]
 
 
+ONE, TWO = ('{"name": "web", "address": "10.0.0.%d", "port": 80%s}' % pair for pair in ((1, ""), (2, ', "kind": "x"')))
+
+
+@pytest.mark.parametrize("lines, n_registered", [
+    ([f"{ONE},", TWO], 2), ([f"{ONE}, {TWO}"], 2), ([ONE, TWO], 0), ([f"{ONE},", f"{TWO},"], 0), ([f"{ONE},", ONE], 0),
+    ([f"{ONE},", TWO.replace("80", '"x"')], 0), ([f"{ONE},", "{}"], 0)])
+def test_an_edited_export_is_read_like_any_other_file(server, lines, n_registered):
+    s = server()
+    text = '{"services": [\n' + "".join(f"  {line}\n" for line in lines) + "]}\n"
+    exported, other = (s.cli("import", "-", stdin=variant, check=False) for variant in (text, f" {text}"))
+    assert (exported.returncode, exported.stdout, exported.stderr) == (other.returncode, other.stdout, other.stderr)
+    assert len(s.call("LIST", "web")) == n_registered
+
+
 def test_configured_service_check_is_not_exported(server):
     s = server(options={"service web.check": "ttl 1h"})
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)

@@ -1,6 +1,7 @@
 """The cost of tokens, alerts, service files and zone files grows no faster than their number, and a reload leaves the
 work on large files to another thread. The tests count instructions with callgrind, so no result depends on time."""
 
+import contextlib
 import hashlib
 import json
 import os
@@ -50,6 +51,55 @@ def test_stored_tokens_add_nothing_to_a_change_or_a_reload(server, counter):
     assert set(call_all(client, [create_token(f"t{i}") for i in range(500)])) == {"OK"}
     many = costs("many")
     assert many[0] < 1.5 * few[0] and many[1] < 1.5 * few[1]
+
+
+def test_a_restore_takes_linear_time_in_the_tokens_of_both_sides(server, counter, tmp_path):
+    (tmp_path / "token").write_text("root-token")
+    (tmp_path / "token").chmod(0o600)
+
+    def cost(n):
+        s = server()
+        with RespClient(s.unix_path) as client:
+            call_all(client, [create_token("root-token")])
+            call_all(client, [("AUTH", "root-token"), ("REGISTER", "web", "127.0.0.1", 0)])
+            assert set(call_all(client, [create_token(f"t{i}") for i in range(n)])) == {"OK"}
+        command = s.client, "-s", f"unix:{s.unix_path}", "--token-file", tmp_path / "token"
+        subprocess.run([*command, "backup", s.path("backup.json")], check=True, capture_output=True)
+        return counter.of_program(*command, "restore", s.path("backup.json"))
+
+    assert_is_linear(cost, 300)
+
+
+def test_the_user_of_a_connection_is_found_without_a_look_at_the_other_clients(server, counter):
+    counter.prefix.append("--toggle-collect=*fstat*")
+    s = counter.start(server)
+
+    def cost():
+        return counter.of_server(lambda: s.cli("flush"))
+
+    alone = cost()
+    with contextlib.ExitStack() as others:
+        for _ in range(200):
+            assert others.enter_context(RespClient(s.unix_path)).call("PING") == "PONG"
+        assert 0 < cost() < 1.5 * alone
+
+
+def test_an_import_of_an_export_needs_no_more_memory_than_a_restore(server):
+    s = server()
+    with RespClient(s.unix_path) as client:
+        for first in range(0, 10000, 500):
+            call_all(client, [("REGISTER", "web", "127.0.0.1", 0, "ID", f"i{i}", "TAG", "a", "META", "k", "v")
+                              for i in range(first, first + 500)])
+    s.cli("export", "-o", s.path("export.json"))
+    s.cli("backup", s.path("backup.json"))
+
+    def peak_kb(*args):
+        usage = os.path.join(os.path.dirname(s.program), "tests/bench/usage")
+        subprocess.run([usage, s.path("usage"), s.client, "-s", f"unix:{s.unix_path}", *args], check=True)
+        with open(s.path("usage"), encoding="ascii") as f:
+            return int(f.read().split()[1])
+
+    assert peak_kb("import", s.path("export.json")) < 1.2 * peak_kb("restore", s.path("backup.json"))
 
 
 def token_file(directory, n):
