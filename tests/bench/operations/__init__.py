@@ -20,6 +20,7 @@ iteration.
 - Both servers keep their data in memory. For an operation outside its API, Consul runs the nearest equivalent, such
   as a snapshot for a backup. Its client needs tens of milliseconds to start, which decides the ratio of short
   commands.
+- In a cluster, only the node that receives the request counts. `make bench-cluster` measures etcd's part.
 - An operation that exceeds its time limit counts as the worst miss, and its larger sizes are skipped."""
 
 import contextlib
@@ -38,9 +39,10 @@ from pathlib import Path
 import hosts
 import machine
 import servers
+import tools
 from certificates import Authority
 
-from . import summary
+from . import scenes, summary
 from .steps import CLIENT, PROTOCOL
 from .subjects import Consul, Rollcall
 from .summary import BASELINE, OURS, TIMED_OUT
@@ -171,6 +173,9 @@ def measure_all(args, directory, progress):
     results = []
     for layout in args.layouts:
         for scene, rows, layouts in SCENES:
+            if scene is scenes.cluster and tools.find("etcd") is None:
+                progress.say("the rows of a cluster are skipped, because etcd is missing")
+                continue
             with tempfile.TemporaryDirectory(dir=directory) as own, contextlib.ExitStack() as cleanup:
                 stage = Stage(args, scene, list(make_subjects(args, layout, Path(own))))
                 for s in stage.subjects:

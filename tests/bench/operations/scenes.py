@@ -1,12 +1,17 @@
 """Scenes, which start a subject and prepare it for a group of operations, and the steps that belong to only one."""
 
+import contextlib
 import hashlib
 import http.server
 import json
+import re
+import socket
 import threading
+import time
 
 import servers
 from certificates import write_secret
+from etcd_server import Etcd
 
 from .steps import client, until, verify
 from .subjects import ADMIN, PER_HOST, Consul, address
@@ -98,7 +103,10 @@ def write_token_file(s):
         f"file-{host} file-secret-{s.serial}-{host:08} write=web\n" for host in range(s.hosts)))
 
 
-# ── service files: one for each service ──
+# ── service files: one for each service, or several for a large one ──
+
+FILE_INSTANCES = 20000  # A file may have 4 MiB.
+
 
 def write_file(s, name, contents):
     (s.dir / "new").write_text(json.dumps(contents))
@@ -112,7 +120,7 @@ def file_entry(s, k):
 def write_files(s):
     entries = {}
     for k in range(s.n):
-        entries.setdefault(s.service(k), []).append(file_entry(s, k))
+        entries.setdefault(f"{s.service(k)}-{k // FILE_INSTANCES}", []).append(file_entry(s, k))
     for name, services in entries.items():
         write_file(s, name, {"services": services})
 
@@ -179,3 +187,51 @@ def delivered(text):
 
 def report_tenth(status):
     return lambda s: verify(s, s.for_each(f"REPORT {{}} {status}", range(PER_HOST + 1, s.n, PER_HOST + 1)), "OK")
+
+
+# ── instances without a check, to which the server sends SYNs ──
+
+def unchecked(s):
+    """All instances share one listener, at addresses of their own on loopback."""
+    s.start()
+    s.open_port = s.cleanup.enter_context(socket.create_server(("0.0.0.0", 0), backlog=4096)).getsockname()[1]
+    s.pipeline(f"REGISTER {s.service(k)} 127.{(k >> 16) + 1}.{k >> 8 & 255}.{k & 255} {s.open_port} ID i{k} TTL 1h"
+               for k in range(s.n))
+
+
+def idle_second(_):
+    time.sleep(1)
+
+
+# ── a cluster of two nodes and one etcd member; only the subject's own CPU time counts ──
+
+def start_node(s, name):
+    node = servers.Rollcalld(s.programs, {**s.options, "etcd.node": name, "server.user": "root"})
+    s.cleanup.callback(node.process.wait)
+    s.cleanup.callback(node.process.kill)
+    s.wait(lambda: re.search(f"name={name},address=[^,]+,live=1".encode(), s.pipeline(["INFO cluster"])))
+    return node
+
+
+def cluster(s):
+    with contextlib.ExitStack() as undo:
+        etcd = undo.enter_context(Etcd())
+        s.options |= {"store.type": "etcd", "etcd.node": "n1", "etcd.endpoints": etcd.endpoints}
+        s.has_tls = False
+        s.start()
+        s.cleanup.push(undo.pop_all())
+    s.fill()
+    s.other = start_node(s, "n2")
+
+
+def add_node(s):
+    s.newest = start_node(s, f"new{s.serial}")
+
+
+def stop_node(s):
+    s.newest.process.terminate()
+    s.newest.process.wait()
+
+
+def at_other_node(line, expected):
+    return lambda s: verify(s, s.other.call(line).encode(), expected)

@@ -144,10 +144,11 @@ def open_requests(target, count=1):
     return run
 
 
-def open_blocking(target, count):
+def open_blocking(target, count, wait="5m"):
     def run(s):
         s.request("GET", target)
-        open_requests(f"{target}{'&' if '?' in target else '?'}index={s.response.headers['X-Consul-Index']}", count)(s)
+        index = s.response.headers["X-Consul-Index"]
+        open_requests(f"{target}{'&' if '?' in target else '?'}index={index}&wait={wait}", count)(s)
         if not isinstance(s, Consul):
             until("http_waiting", count)(s)
     return run

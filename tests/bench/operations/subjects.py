@@ -127,7 +127,7 @@ class Rollcall(Subject):
     def __init__(self, name, n, layout, directory, programs, args):
         super().__init__(name, n, layout, directory)
         self.programs, self.build, self.keys = programs, args.build, args.keys
-        self.config, self.options = directory / "rollcalld.conf", {}
+        self.config, self.options, self.has_tls = directory / "rollcalld.conf", {}, True
         self.config.write_text("")
         (directory / "client.conf").write_text("")
         self.environment = {"ROLLCALL_CONFIG": str(directory / "client.conf")}
@@ -141,9 +141,9 @@ class Rollcall(Subject):
         self.https = servers.free_port()
         tls = {f"{section}.tls_{key}": self.keys / f"server.{suffix}"
                for section in ("http", "registry") for key, suffix in (("cert", "pem"), ("key", "key"))}
+        tls |= {"http.tls_listen": f"127.0.0.1:{self.https}", "registry.tls_mode": "allow"}
         self.server = servers.Rollcalld(self.programs, {
-            **tls, "server.id": "n1", "server.user": "root", "http.listen": "127.0.0.1:0",
-            "http.tls_listen": f"127.0.0.1:{self.https}", "registry.tls_mode": "allow",
+            **(tls if self.has_tls else {}), "server.id": "n1", "server.user": "root", "http.listen": "127.0.0.1:0",
             "http.clients_per_address": 2000, "registry.services_dir": self.files, **self.options}, self.config,
             {"LD_PRELOAD": f"{self.build}/tests/bench/iterations.so", "ITERATIONS_FILE": str(self.dir / "iterations"),
              "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"})

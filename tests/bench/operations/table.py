@@ -20,7 +20,6 @@ BOTH = (SMALL, LARGE)
 Row = namedtuple("Row", "scale step consul before after layouts is_elapsed", defaults=(None, (), (), BOTH, False))
 
 UNTIMED = {  # These have no row.
-    "NODE": "clusters", "PEER": "clusters", "FORGET": "clusters", "rollcall forget": "clusters",
     "rollcall agent": "`make bench-agent`", "rollcall cluster": "sets up a host", "rollcall resolver": "sets up a host",
     **{f"GET /v1/agent/{path}": "the same as PUT" for path in (
         "check/deregister/{check}", "check/fail/{check}", "check/pass/{check}", "check/warn/{check}",
@@ -108,6 +107,11 @@ CONSUL_API = [
     read(WEB, "/v1/health/service/web?passing&tag=blue&near=_agent", IN_WEB),
     read(WEB, "/v1/health/service/web?tag=none", r"^\[\]"),
     read(WEB, "/v1/health/service/web?filter=Service.Port==1000", '"i0"'),
+    read(WEB, '/v1/health/service/web?filter=Checks.Status==critical%20or%20Node.Node==host1', '"i10"'),
+    read(WEB, "/v1/health/service/web?filter=blue%20in%20Service.Tags", IN_WEB),
+    read(WEB, "/v1/catalog/service/web?filter=ServiceMeta.rack==r8", r"^\[\]"),
+    read(WEB, "/v1/health/checks/web?filter=Status==critical", r"^\[\]"),
+    read(ALL, "/v1/catalog/nodes?filter=Node==host1", '"host1"'),
     read(WEB, "/v1/health/checks/web", Each('"CheckID"', "web")),
     read(WEB, "/v1/catalog/service/web", IN_WEB),
     read(ONE, "/v1/health/node/host1", "i19"),
@@ -130,6 +134,8 @@ CONSUL_API = [
     watchers(100, "/v1/catalog/nodes", "a new node", add_node, "10.250.0.2", [remove_node]),
     watchers(100, "/v1/catalog/nodes", "no new node", register, '"host1"',
              [add_node, receive('"host1"'), remove_node, deregister], is_required=False)._replace(scale=ONE),
+    Row(ALL, sequence("GET /v1/catalog/nodes: 100 watchers reach their time limit", register, receive('"host1"')), SAME,
+        [open_blocking("/v1/catalog/nodes", 100, "1s")], [deregister], (SMALL,)),
     watchers(100, "/v1/catalog/services", "a new tag", put("/v1/agent/service/register", X | {"Tags": ["fresh"]}),
              "fresh", [deregister])._replace(scale=ALL),
 ]
@@ -196,6 +202,7 @@ COMMANDS = [
     Row(ONE, stream("UNSUBSCRIBE", "unsubscribe")),
     Row(ONE, stream("PUNSUBSCRIBE", "punsubscribe")),
     Row(ONE, command("EVENTS COUNT 10", "gone"), before=crash),
+    Row(ALL, command("EVENTS gone$serial SINCE 1h UNTIL 0s", r"^\*"), before=crash),
     Row(ONE, command("AUDIT COUNT 10", "gone"), before=crash),
     Row(ALL, command("AUDIT SINCE 1d", "gone"), before=crash),
     Row(ONE, command("ALERTS DISMISS gone$serial", "^:1"), before=crash),
@@ -291,6 +298,11 @@ CLIENTS = [
     Row(WEB, client("ls web", Each("passing", "web")), CONSUL_LIST),
     Row(WEB, client("--json ls web", IN_WEB), CONSUL_LIST),
     Row(ONE, client(f"ls --host {HOST}", "i19"), Row(ONE, client("catalog services -node host1", "web"))),
+    with_canary(WEB, client("ls web --tag canary", "10.250.0.3")),
+    with_canary(WEB, client("ls canary.web", "10.250.0.3")),
+    with_canary(ALL, client("ls --region eu", "10.250.0.3")),
+    Row(ALL, client("ls 'w*'", "web")),
+    Row(ALL, client("ls --overrides", "canary"), None, [add_canary, share], [unshare, remove_canary]),
     Row(WEB, client("watch web", Each("passing", "web"), is_endless=True), CONSUL_LIST),
     Row(ALL, client("hosts", Each("4.0.", "hosts")), Row(ALL, client("catalog nodes", Each("dc1", "hosts")))),
     Row(ALL, client("explain wbe", "web", (0, 1))),
@@ -417,6 +429,39 @@ CONFIGURED = [
         after=[scenes.report_tenth("PASSING"), scenes.delivered('"passing"')]),
 ]
 
+SYNS = [
+    Row(ONE, sequence("REGISTER without a check, until its first SYN",
+                      command("REGISTER new 127.250.0.$serial $open_port ID x", "x"),
+                      eventually("/v1/services/new", '"tried"')), after=[command("DEREGISTER new x", "^:1")]),
+    Row(ALL, sequence("a second of SYNs", scenes.idle_second, interface=PROTOCOL),
+        after=[eventually("/v1/services/web", '"accepted"')]),
+]
+
+
+def in_cluster(scale, step, before=(), after=()):
+    return Row(scale, sequence(f"{step.title}, in a cluster", step), None, before, after)
+
+
+CLUSTER = [
+    in_cluster(ONE, add, after=[remove]),
+    in_cluster(ONE, remove, [add]),
+    in_cluster(ONE, drain, after=[is_drained, undrain]),
+    in_cluster(WEB, share, [add_canary], [unshare, remove_canary]),
+    in_cluster(ONE, command("SILENCE web 1h", ""), after=[unsilence]),
+    in_cluster(WEB, command("LIST web CONSISTENT", IN_WEB)),
+    in_cluster(ONE, command("NODES", "n2")),
+    in_cluster(ONE, get("/v1/server", '"n2"')),
+    in_cluster(ONE, client("status cluster", "n2")),
+    in_cluster(ONE, client("queries --callers web", "DNS client")),
+    in_cluster(ALL, client("events --since 1d", "gone"), crash),
+    in_cluster(ALL, client("config apply shared.conf", "applied"), [write_settings]),
+    Row(ONE, sequence("PEER with a renewal that another node has received",
+                      scenes.at_other_node("RENEW web i10", "^:3600"), interface=PROTOCOL)),
+    Row(ONE, sequence("NODE of a node that starts", scenes.add_node, interface=PROTOCOL), after=[scenes.stop_node]),
+    Row(ALL, command("FORGET new$serial", "^:[01]"), None, [scenes.add_node, scenes.stop_node]),
+    Row(ALL, client("forget new$serial"), None, [scenes.add_node, scenes.stop_node]),
+]
+
 ONE_ID = [write(sequence("PUT /v1/agent/check/pass/service:app, an ID that each host uses",
                          put("/v1/agent/check/pass/service:app")))]
 
@@ -435,4 +480,6 @@ SCENES = (
     (scenes.tokens, TOKENS, (SMALL,)),
     (scenes.services_down, DOWN, (SMALL,)),
     (scenes.zone, ZONE, (SMALL,)),
+    (scenes.unchecked, SYNS, (SMALL,)),
+    (scenes.cluster, CLUSTER, (SMALL,)),
 )
