@@ -70,13 +70,38 @@ static void write_silence(struct writer *w, const struct notify_silence *silence
     writer_close_map(w);
 }
 
+/* Returns whether the pattern matches a readable service that `rollcall ls` lists. */
+static bool matches_listed_service(const struct render_context *context, const char *pattern)
+{
+    const struct registry *registry = context->registry;
+    for (const struct service *s = registry_each(registry, NULL); s != NULL; s = registry_each(registry, s))
+        if (access_allows(context->client, RIGHT_READ, s->name) && notify_matches(pattern, s->name))
+            return true;
+
+    struct alert *position = NULL;
+    const struct alert_event *down;
+    while ((down = alert_next_vanished(context->alerts, context->client, NULL, &position)) != NULL)
+        if (notify_matches(pattern, down->service))
+            return true;
+    return false;
+}
+
+/* A pattern and its note may tell of other services, so it is not enough that *-db could match a name in web-*. */
+static bool may_see_silence(const struct render_context *context, const char *pattern)
+{
+    if (access_allows(context->client, RIGHT_READ, pattern))
+        return true;
+    enum access_overlap overlap = access_read_overlap(context->client, pattern);
+    return overlap == OVERLAP_CERTAIN || (overlap == OVERLAP_POSSIBLE && matches_listed_service(context, pattern));
+}
+
 void render_silences(struct writer *w, const char *key, const struct render_context *context)
 {
     struct notify_silence silence;
 
     writer_open_array(w, key);
     for (size_t i = 0; context->notify != NULL && notify_silence_at(context->notify, i, &silence); i++)
-        if (access_allows(context->client, RIGHT_READ, silence.service))
+        if (may_see_silence(context, silence.service))
             write_silence(w, &silence, context->time->wall_us);
     writer_close_array(w);
 }

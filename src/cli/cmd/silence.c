@@ -56,6 +56,32 @@ static bool is_qualified_ok(const struct reply *r)
     return r->type == REPLY_TEXT && strcmp(r->text, "OK") != 0;
 }
 
+/* Gets how long the server's present silence with this name or pattern will last, or 0. Fails as client_call does. */
+static int fetch_remaining_ms(struct client *c, const char *service, uint64_t *out, struct err *e)
+{
+    struct reply silences;
+    int rc = client_call(c, (const char *const[]){"SILENCE"}, 1, &silences, e);
+    if (rc != 0)
+        return rc;
+    *out = 0;
+    for (size_t i = 0; silences.type == REPLY_LIST && i < silences.n; i++)
+        if (label_equal(reply_field_text(&silences.items[i], "service", ""), service))
+            *out = (uint64_t)reply_field_number(&silences.items[i], "remaining_ms", 0);
+    reply_fini(&silences);
+    return 0;
+}
+
+/* Someone else may count on the longer silence. Whoever ends one knows that already. */
+static void warn_if_shortened(const char *service, const char *duration, uint64_t former_ms)
+{
+    char text[DURATION_TEXT_MAX];
+    uint64_t duration_ms;
+    if (duration_parse(duration, &duration_ms) != 0 || duration_ms == 0 || duration_ms >= former_ms)
+        return;
+    cli_fail(CLI_OK, "warning: this replaces a longer silence of %s, which had %s left", service,
+             duration_format_approx(screen_whole_seconds_ms((int64_t)former_ms), text));
+}
+
 /* Sends the request to one server. Returns false, with a line in `failures`, if the next one should be tried. Otherwise
  * prints any error or warning, and sets the exit status. */
 static bool change_at(struct client *c, const char *const argv[SILENCE_ARGC], struct buf *failures, int *status)
@@ -63,6 +89,12 @@ static bool change_at(struct client *c, const char *const argv[SILENCE_ARGC], st
     struct buf server = {0};
     struct reply r;
     struct err e;
+    uint64_t former_ms;
+    if (fetch_remaining_ms(c, argv[1], &former_ms, &e) != 0) {
+        buf_printf(failures, "%s\n", e.text);
+        return false;
+    }
+
     client_write_server(c, c->server_index, &server);
     int rc = client_call(c, argv, SILENCE_ARGC, &r, &e);
     if (rc != 0) {
@@ -81,6 +113,8 @@ static bool change_at(struct client *c, const char *const argv[SILENCE_ARGC], st
     } else {
         *status = cli_check(argv[0], REPLY_TEXT, &r);
     }
+    if (*status == CLI_OK)
+        warn_if_shortened(argv[1], argv[2], former_ms);
     reply_fini(&r);
     buf_fini(&server);
     return !is_unsaved;

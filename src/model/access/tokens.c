@@ -4,6 +4,7 @@
  * secret seed, because admins choose the keys. */
 #include "model/access/private.h"
 
+#include <fnmatch.h>
 #include <openssl/sha.h>
 #include <stdlib.h>
 #include <string.h>
@@ -389,6 +390,27 @@ static bool has_local_right(const struct access_client *c, enum access_right rig
     if (c->operators != NULL && *c->verdict == OPERATOR_YES)
         return true;
     return has_service_right(local_token(c), right, service) || access_is_operator(c);
+}
+
+static enum access_overlap overlap_with(const struct pattern *right, const char *pattern)
+{
+    bool matches_text = fnmatch(pattern, right->text, 0) == 0;
+    if (!right->is_prefix)
+        return matches_text ? OVERLAP_CERTAIN : OVERLAP_NONE;
+    if (matches_text && pattern[strlen(pattern) - 1] == '*')
+        return OVERLAP_CERTAIN;
+    size_t literal_len = strcspn(pattern, "*");
+    bool starts_alike = pattern[literal_len] == '*' && strncmp(pattern, right->text, literal_len) == 0;
+    return starts_alike ? OVERLAP_POSSIBLE : OVERLAP_NONE;
+}
+
+enum access_overlap access_read_overlap(const struct access_client *c, const char *pattern)
+{
+    const struct access_token *t = c->token == &unrestricted ? local_token(c) : c->token;
+    enum access_overlap most = OVERLAP_NONE;
+    for (size_t i = 0; t != NULL && i < t->n; i++)
+        most = MAX(most, overlap_with(&t->patterns[i], pattern));
+    return most;
 }
 
 bool access_is_limited_by_user(const struct access_client *c)
