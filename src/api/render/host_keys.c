@@ -28,10 +28,17 @@ static bool selects_more(const struct render_context *context, const char *key, 
     return false;
 }
 
-static bool is_in_use(const struct render_context *context, const char *key)
+bool host_key_is_in_use(const struct render_context *context, const char *key)
 {
     static const struct host_keys none = {.n = 0};
     return selects_more(context, key, &none);
+}
+
+void host_keys_limit_walk(const struct host_keys *keys, struct registry_cursor *walk)
+{
+    struct override_host only;
+    if (keys->n == 1 && override_host_parse(keys->items[0], &only, NULL) == 0)
+        registry_walk_host(walk, override_host_name(&only));
 }
 
 /* ── agents ── */
@@ -73,7 +80,7 @@ static void add_interfaces(const struct render_context *context, const struct li
     CSTR_COPY(text, cstr_or_empty(agent->report.addresses));
     for (char *rest = text; rest != NULL;) {
         const char *address = strsep(&rest, ",");
-        bool matters = registry_host_drain(context->registry, address) != NULL || is_in_use(context, address);
+        bool matters = registry_host_drain(context->registry, address) != NULL || host_key_is_in_use(context, address);
         if (address_is_ip(address) && matters)
             add_canonical(out, address);
     }
@@ -112,7 +119,7 @@ static bool is_wanted_agent(const struct host_search *s, const struct listed_hos
 static bool may_see(const struct render_context *context, const struct listed_host *agent, const char *address)
 {
     bool is_own = strcmp(agent->from.token, access_name(context->client)) == 0;
-    return is_own || access_allows(context->client, RIGHT_READ, NULL) || is_in_use(context, address);
+    return is_own || access_allows(context->client, RIGHT_READ, NULL) || host_key_is_in_use(context, address);
 }
 
 static void consider_agent(void *arg, const struct listed_host *agent)
@@ -242,7 +249,7 @@ int host_keys_find(const struct render_context *context, const char *text, enum 
     if (!has_token)
         consider_nodes(&s);
     host_keys_add(&s.candidates, s.wanted.text);
-    out->is_known |= is_in_use(context, s.wanted.text);
+    out->is_known |= host_key_is_in_use(context, s.wanted.text);
 
     if (purpose == HOST_TO_RELEASE)
         choose_keys_to_release(&s);

@@ -23,6 +23,10 @@ struct found_host {
  * ERR_BADARG. */
 int host_keys_find(const struct render_context *context, const char *text, enum host_purpose purpose,
                    struct found_host *out, struct err *e) MUST_CHECK;
+/* Returns whether a key selects an instance that the client may read. */
+bool host_key_is_in_use(const struct render_context *context, const char *key);
+/* Lets a new cursor skip instances that the keys do not select, if the registry's index can tell. */
+void host_keys_limit_walk(const struct host_keys *keys, struct registry_cursor *walk);
 /* Adds the keys of HOST_TO_RELEASE for the host of an agent. */
 void host_keys_add_agent(const struct render_context *context, const struct listed_host *agent, struct host_keys *out);
 

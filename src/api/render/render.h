@@ -51,7 +51,8 @@ static inline uint64_t render_age_ms(const struct render_context *context, uint6
 
 /* ── service.c ── */
 
-/* Writes a service's instance counts: registered, served, by state and silent. `s` is NULL without instances. */
+/* Writes a service's instance counts: registered, served, by state and silent, and whether it is hidden from DNS. `s`
+ * is NULL without instances. */
 void render_count_fields(struct writer *w, const struct service *s);
 /* Adds the summary of the service `name` to an open map. `s` is NULL if it is not registered. */
 void render_service_fields(struct writer *w, const struct render_context *context, const char *name,
@@ -108,7 +109,7 @@ void render_nodes(struct writer *w, const char *key, const struct render_context
 
 /* ── alerts.c; an alert event is described in notify, which also sends it to webhooks ── */
 
-/* Writes an array of the silences that the client may read. */
+/* Writes an array of the silences that cover a service that the client may read. */
 void render_silences(struct writer *w, const char *key, const struct render_context *context);
 /* Returns true if the alert is active and readable, and `pattern` selects its service. "*" omits those that a host's
  * alert stands for. */

@@ -28,6 +28,8 @@ void render_count_fields(struct writer *w, const struct service *s)
     writer_close_map(w);
     if (s != NULL && s->n_silent > 0)
         writer_number(w, "silent", s->n_silent);
+    if (s != NULL && s->is_hidden)
+        writer_bool(w, "hidden", true);
 }
 
 /* Lists the regions whose clients also receive instances from other regions. `s` may be NULL. */
@@ -69,8 +71,6 @@ void render_service_fields(struct writer *w, const struct render_context *contex
         writer_number(w, "closed", s->n_closed);
     if (s != NULL && s->n_unverified > 0)
         writer_number(w, "unverified", s->n_unverified);
-    if (s != NULL && s->is_hidden)
-        writer_bool(w, "hidden", true);
     if (s != NULL && publish_is_withheld(context->publisher, s->folded))
         writer_bool(w, "withheld", true);
     writer_number(w, "revision", s != NULL ? s->revision : 0);

@@ -96,6 +96,14 @@ static inline bool service_falls_back(const struct service *s, uint32_t n_served
     return n_served == 0 && s->policy.on_empty == ON_EMPTY_ALL;
 }
 
+/* Returns the facts of one of the service's names from the tally of its members, apart from standbys and whether it is
+ * hidden. */
+static inline struct served_name served_name_from(const struct name_tally *tally, const struct service *s)
+{
+    const struct name_choice choice = name_choose(tally);
+    return (struct served_name){.choice = choice, .is_fallback = service_falls_back(s, tally->n[choice.worst])};
+}
+
 /* Returns the weight from which a share starts: an override, or else the instance's warning weight in the warning
  * state, or else its registered weight. It is at least 1. */
 uint16_t instance_unshared_weight(const struct instance *i);

@@ -12,9 +12,7 @@ struct served_name pub_served_name(const struct member_list *list, const struct 
     if (list == NULL)
         return served_name_of(s);
     const struct name_tally tally = member_list_tally(list);
-    const struct name_choice choice = name_choose(&tally);
-    uint32_t n_served = tally.n[choice.worst];
-    return (struct served_name){.choice = choice, .is_fallback = service_falls_back(s, n_served)};
+    return served_name_from(&tally, s);
 }
 
 struct member_selection pub_served_members(const struct member_list *list, const struct service *s)

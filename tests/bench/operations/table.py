@@ -216,6 +216,8 @@ COMMANDS = [
 NATIVE = [
     Row(ALL, get("/v1/services", Each('"registered"', "services")), SERVICES),
     Row(WEB, get("/v1/services/web", IN_WEB), SERVICE),
+    Row(WEB, get("/v1/services/web?routing", "share_ppm"), SERVICE),
+    Row(WEB, get("/v1/forecast?service=web&id=i10", "will have")),
     Row(ALL, get("/v1/instances", IN_ALL), CHECKS),
     Row(ALL, get("/v1/hosts", Each('"version"', "hosts")), NODES),
     Row(ONE, get(f"/v1/host-instances/{HOST}", "i19"), ONE_NODE),

@@ -13,6 +13,7 @@ api_handler api_modify_instance, api_modify_tag, api_drain_host, api_drain_regio
     api_dismiss, api_silence;                                    /* writes.c */
 api_handler api_history, api_queries, api_callers;               /* history.c */
 api_handler api_query, api_explain;                              /* query.c */
+api_handler api_forecast;                                        /* forecast.c */
 api_handler api_targets, api_endpoints;                          /* discovery.c */
 api_handler api_alive, api_ready, api_server, api_hosts;         /* status.c */
 api_handler api_metrics;                                         /* metrics.c */

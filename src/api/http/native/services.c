@@ -2,6 +2,8 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "api/explain/names.h"
+#include "api/explain/traffic.h"
 #include "api/http/consul/consul.h"
 #include "api/http/native/native.h"
 #include "api/render/host_keys.h"
@@ -75,14 +77,20 @@ static void open_service(struct http_call *call, struct json *j)
     writer_open_array(&w, "instances");
 }
 
-/* Closes the array of instances, and appends the service's routing by region and the drains of its groups. */
+/* Closes the array of instances, and appends the service's routing by region and the drains of its groups. ?routing
+ * adds the members that take further passes over the service. */
 static void close_service(struct http_call *call, struct json *j)
 {
     const struct render_context context = api_context(call);
+    const struct service *s = registry_service(context.registry, call->args[0]);
     struct writer w = writer_json(j);
     writer_close_array(&w);
-    render_regions(&w, "regions", &context, registry_service(context.registry, call->args[0]));
+    render_regions(&w, "regions", &context, s);
     render_group_drains(&w, "drains", &context, call->args[0]);
+    if (http_param(call, "routing") == NULL)
+        return;
+    names_write(&w, "names", &context, s);
+    traffic_write_groups(&w, "groups", &context, s);
 }
 
 /* GET /v1/services/SERVICE: responds with the service and its instances. A blocking query waits for a change first. */
@@ -133,9 +141,7 @@ static void write_if_on_host(struct http_call *call, struct json *j, struct inst
 static void limit_to_host(const struct http_call *call, struct registry_cursor *walk)
 {
     const struct found_host *found = call->state;
-    struct override_host only;
-    if (found->keys.n == 1 && override_host_parse(found->keys.items[0], &only, NULL) == 0)
-        registry_walk_host(walk, override_host_name(&only));
+    host_keys_limit_walk(&found->keys, walk);
 }
 
 /* GET /v1/host-instances/HOST: lists the readable instances that a drain of the host would take. */
@@ -201,11 +207,35 @@ static void write_override(struct http_call *call, struct json *j, const struct 
     render_override(&w, NULL, &context, o);
 }
 
-/* Advances to the next override, and writes it if the client may read it. Returns false when none is left. */
+static bool has_readable_instance(const struct http_call *call, const struct override *region)
+{
+    const struct registry *registry = call->server->deps->registry;
+    for (const struct service *s = registry_each(registry, NULL); s != NULL; s = registry_each(registry, s)) {
+        if (!http_is_allowed(call, RIGHT_READ, s->name))
+            continue;
+        LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+            if (override_group_has(region, i))
+                return true;
+    }
+    return false;
+}
+
+/* The drain of a host or a whole region is no secret from a client that sees it with one of its instances. */
+static bool may_see_override(const struct http_call *call, const struct override *o)
+{
+    if (http_is_allowed(call, RIGHT_READ, o->service))
+        return true;
+    const struct render_context context = api_context(call);
+    if (o->target == OVERRIDE_HOST)
+        return host_key_is_in_use(&context, o->host);
+    return o->service[0] == '\0' && has_readable_instance(call, o);
+}
+
+/* Advances to the next override, and writes it if the client may see it. Returns false when none is left. */
 static bool write_next_override(struct http_call *call, struct json *j, uint64_t *cursor)
 {
     const struct override *o = registry_next_override(call->server->deps->registry, cursor);
-    if (o != NULL && http_is_allowed(call, RIGHT_READ, o->service))
+    if (o != NULL && may_see_override(call, o))
         write_override(call, j, o);
     return o != NULL;
 }

@@ -45,6 +45,12 @@ enum http_outcome api_hosts(struct http_call *call)
     return HTTP_RESPONDED;
 }
 
+static bool is_stale(const struct node_list *nodes)
+{
+    struct node_report own;
+    return nodes != NULL && nodes->report(nodes, nodes->self, &own) && own.is_stale;
+}
+
 #define ALERTS_LISTED 100
 
 enum http_outcome api_server(struct http_call *call)
@@ -58,6 +64,7 @@ enum http_outcome api_server(struct http_call *call)
     writer_text(&w, "node", s->node);
     writer_text(&w, "version", s->version);
     writer_text(&w, "not_ready_reason", not_ready_reason(&s->app));
+    writer_bool(&w, "stale", is_stale(context.nodes));
     writer_bool(&w, "tokens", s->tokens != NULL);
     writer_number(&w, "time_us", s->time->wall_us);
     write_domains(&w, context.publisher);

@@ -12,7 +12,8 @@
     {"registered", "integer", "The service's number of instances."}, \
     {"served", "integer", "The number of them that DNS returns."}, \
     {"states", "map of integer", "Their number in each state that occurs."}, \
-    {"silent", "optional integer", "The number of healthy instances whose clients have stopped renewing."}
+    {"silent", "optional integer", "The number of healthy instances whose clients have stopped renewing."}, \
+    {"hidden", "optional boolean", "True if a dot in its name or the zone file keeps the service out of DNS."}
 /* clang-format on */
 
 static const struct api_member service[] = {
@@ -21,7 +22,6 @@ static const struct api_member service[] = {
     {"unresolved", "optional integer", "The number of healthy instances whose host name has no address."},
     {"closed", "optional integer", "The number of instances whose port refuses connections."},
     {"unverified", "optional integer", "The number of served instances whose address may be unreachable."},
-    {"hidden", "optional boolean", "True if a dot in its name or the zone file keeps the service out of DNS."},
     {"withheld", "optional boolean", "The service has crashed this server, so its names get SERVFAIL here."},
     {"revision", "integer", REVISION},
     {"spillover", "array of string", "The regions whose clients also receive instances from other regions."},
@@ -124,7 +124,28 @@ const struct api_type api_native_types[] = {
     {"ServiceDetail", .shared = service, .members = API_MEMBERS(
         {"instances", "array of Instance", NULL},
         {"regions", "array of Region", NULL},
-        {"drains", "array of Override", "Those of its own tags and regions, even if they cover no instance."})},
+        {"drains", "array of Override", "Those of its own tags and regions, even if they cover no instance."},
+        {"names", "optional array of ServiceName", "Only with routing. It has up to 8 ports and 8 tags."},
+        {"groups", "optional array of TrafficGroup", "Only with routing."})},
+    {"ServiceName", "A name that a service has in DNS.", .members = API_MEMBERS(
+        {"name", "string", "The name in the first domain."},
+        {"kind", "one of service all peers virtual port tag", NULL},
+        {"type", "one of A AAAA SRV", "The record type to ask for."},
+        {"address", "optional string", "The virtual address."})},
+    {"TrafficGroup", "The instances of a service in one region, and on one side of its share.", .members = API_MEMBERS(
+        {"region", "null or string", NULL},
+        {"tagged", "boolean", "Whether they have the tag with the share."},
+        {"instances", "map of integer", "By ID, the millionths that each gets from the clients of its own region."},
+        {"registered served", "integer", NULL},
+        {"share_ppm", "integer", "The millionths that the group gets from the clients outside all regions."})},
+    {"Forecast", .members = API_MEMBERS(
+        {"complete", "boolean", "False if the drain may also take instances that the token may not read."},
+        {"names", "array of NameForecast", "The services and the tags of checks that would lose an instance."})},
+    {"NameForecast", "What a name would have after a drain.", .members = API_MEMBERS(
+        {"name", "string", "SERVICE or TAG.SERVICE."},
+        {"served", "integer", "The number of instances, with the standbys."},
+        {"up", "integer", "The number of them that have the grade up."},
+        {"text", "string", "The same for people."})},
     {"Instance", .shared = instance, .has_attributes = true},
     {"HostInstance", .shared = instance, .has_attributes = true, .members = API_MEMBERS(
         {"service", "string", NULL})},
@@ -285,6 +306,7 @@ const struct api_type api_native_types[] = {
     {"Server", .members = API_MEMBERS(
         {"node version", "string", NULL},
         {"not_ready_reason", "null or string", NULL},
+        {"stale", "boolean", "Whether this node has lost etcd for so long that its data may be out of date."},
         {"tokens", "boolean", "Whether access control is enabled."},
         {"time_us", "integer", TIME},
         {"domains", "array of string", NULL},

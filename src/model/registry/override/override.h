@@ -175,6 +175,8 @@ void host_keys_add(struct host_keys *keys, const char *key); /* Skips one that i
 void instance_host_keys(const struct instance *i, bool has_agent, struct host_keys *out);
 bool host_keys_cover(const struct host_keys *keys, const struct instance *i, bool has_agent); /* Is one among them? */
 bool override_host_has(const struct override_host *h, const struct instance *i); /* Does `i` run on the host? */
+uint8_t instance_region_number(const struct instance *i);   /* Returns 0 unless it is in a configured region. */
+const char *instance_region_name(const struct instance *i); /* Returns NULL if it has no region. */
 /* Returns whether the instance is in the region of `group`, or was registered with its tag. */
 bool override_group_has(const struct override *group, const struct instance *i);
 

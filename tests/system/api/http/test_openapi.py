@@ -83,7 +83,7 @@ def test_rare_members_are_described(api):
                              text))
     described = {name for node in walk(api.document) for name in node.get("properties", {})}
     map_keys, notifier_members = {"lan", "wan", "build", "dc", "role"}, {"sent", "failed", "waiting", "failing"}
-    only_in_resp = {"unusable", "holders", "demoted", "up"}  # of VIRTUAL
+    only_in_resp = {"unusable", "holders", "demoted"}  # of VIRTUAL
     assert written - described == map_keys | notifier_members | only_in_resp
     optional = {name for node in walk(api.document) for name in node.get("properties", {})
                 if name.islower() and name not in node.get("required", [])}
@@ -145,7 +145,8 @@ def read_everything(api):
             "/v1/query?name=web.service.local&type=SRV", "/v1/prometheus?portless", "/v1/instances",
             "/v1/prometheus/{web}?port=stats&tag=blue", "/metrics", "/healthz", "/readyz", "/", "/page/{main.js}",
             "/page/{style.css}", "/page/{icon.svg}", "/v1/openapi.json", "/v1/tags/{web}/{blue}", "/v1/regions/{eu}",
-            "/v1/history?audit&since=1d&until=0s"):
+            "/v1/history?audit&since=1d&until=0s", "/v1/services/{web}?routing", "/v1/forecast?host=10.0.0.1",
+            "/v1/forecast?service=web&id=a", "/v1/forecast?service=web&tag=blue", "/v1/forecast?region=eu"):
         assert api.call(f"GET {target}"), target
     endpoints = api.call("POST /v3/discovery:endpoints", {"resource_names": ["web"]})
     assert endpoints["resources"][0]["endpoints"]
