@@ -1,11 +1,15 @@
-// The list of recent changes: the lines of `rollcall events`, newest first.
+// The list of changes, the latest or those of a chosen period: the lines of `rollcall events`, newest first.
 
-import {$, duration, selection_text, service_url, time_text} from "./dom.js"
-import {model} from "./model.js"
+import {$, date_time_text, duration, selection_text, service_url, time_text} from "./dom.js"
+import {draw as draw_page, model} from "./model.js"
 import {h, render} from "./render.js"
 import {read} from "./resources.js"
+import {absence} from "./status.js"
 
-const ROWS_MAX = 100
+const LATEST_MAX = 100
+const PERIOD_MAX = 500 // rows
+const MINUTE_MS = 60000
+const INCOMPLETE = "history_incomplete"
 const LATE_US = 1e6 // an alert that comes this long after its failure also says when that began
 const VALUES = ["weight", "priority", "answer", "rights", "version", "sections"]
 const STATE_OF_SEVERITY = {warning: "critical", critical: "critical", info: "passing"}
@@ -45,14 +49,49 @@ function subject(e) {
 function element(e) {
   const has_cause = e.severity !== "audit" || "state" in e // an operator's reason is a part of the text
   return h("li", {key: e.number, "data-state": state_of(e)},
-    h("time", {title: new Date(e.time_us / 1000).toLocaleString("en-GB")}, time_text(e.time_us / 1000)),
+    h("time", {title: new Date(e.time_us / 1000).toLocaleString("en-GB")}, date_time_text(e.time_us / 1000)),
     subject(e), h("span", {}, text(e), has_cause && e.reason && h("small", {}, ` ${e.reason}`)))
 }
 
-function latest_events() {
-  const {selected} = model
-  const service = selected === null ? "" : `&service=${encodeURIComponent(selected)}`
-  return read(`/v1/history?audit&count=${ROWS_MAX}${service}`, {follows: selected ?? "*"}).data ?? []
+// The server would take a time without a zone for one of its own. `extra_ms` lets a period include its last minute.
+function entered_time(name, extra_ms) {
+  const ms = new Date($(name).value).getTime() + extra_ms
+  return ms > 0 && {[name]: new Date(ms).toISOString().replace(/\.\d+/, "")}
 }
 
-export const draw = () => render($("changes"), model.server && latest_events().map(element).reverse())
+// Returns the parameters of the chosen period, or null for the latest changes.
+function period() {
+  const choice = $("period").value
+  if (choice === "other") return {...entered_time("since", 0), ...entered_time("until", MINUTE_MS)}
+  return choice ? {since: choice} : null
+}
+
+function load(chosen) {
+  const {selected} = model
+  const count = chosen ? PERIOD_MAX + 1 : LATEST_MAX // the extra one tells whether there are more
+  const path = `/v1/history?audit&${new URLSearchParams({count, ...chosen, ...selected && {service: selected}})}`
+  return {path, ...read(path, {follows: selected ?? "*"})}
+}
+
+function period_note({path, data, error}, events) {
+  if (!data) return absence("the changes", path, error)
+  if (events.length > PERIOD_MAX) return `These are the last ${PERIOD_MAX} changes of the period. Choose an earlier end for the others.`
+  const gap = data.find((e) => e.event === INCOMPLETE)
+  return [events.length === 0 && "No change is recorded in this period. ", gap && `The history is complete only since ${date_time_text(gap.time_us / 1000)}.`]
+}
+
+export function reset() {
+  $("periods").reset()
+}
+
+export function draw() {
+  const chosen = period()
+  const history = model.server && load(chosen)
+  const events = history?.data?.filter((e) => e.event !== INCOMPLETE) ?? []
+  $("period-ends").hidden = $("period").value !== "other"
+  render($("changes"), events.slice(-PERIOD_MAX).map(element).reverse())
+  render($("period-note"), history && chosen && period_note(history, events))
+}
+
+$("periods").addEventListener("input", () => draw_page())
+$("periods").addEventListener("submit", (event) => event.preventDefault())

@@ -137,6 +137,14 @@ export function reconnect(delay_ms = 0) {
   poll_in(delay_ms)
 }
 
+// Drops the data, and loads what may still be read.
+export function forget() {
+  set_server(null)
+  set_services([])
+  Object.assign(model, {connection: "connecting", failure: ""})
+  reconnect()
+}
+
 // Call it after a write, because not every write is an event.
 export function refresh() {
   outdate()

@@ -12,13 +12,20 @@ const form = /** @type {HTMLFormElement} */ (dialog.firstElementChild)
 let latest = Promise.resolve(null)
 let n_closings = 0
 
+/** @type {(props: Props, text?: string) => Description} */
+function field({label, suggestions, ...props}, text) {
+  const list = suggestions && `dialog-${props.name}`
+  return h("label", {}, label, h("input", {autocomplete: "off", ...props, list, value: text ?? props.value}),
+    list && h("datalist", {id: list}, suggestions.map((/** @type {string} */ value) => h("option", {value}))))
+}
+
 /** @type {(content: Dialog, texts: Entered) => Promise<Entered | null>} */
 function open({title, text, command, error, yes, fields = []}, texts) {
   render(form,
     h("h2", {id: "dialog-title"}, title),
     h("p", {id: "dialog-text"}, text),
     h("code", {id: "dialog-command"}, command),
-    fields.map(({label, ...props}) => h("label", {}, label, h("input", {autocomplete: "off", ...props, value: texts[props.name] ?? props.value}))),
+    fields.map((props) => field(props, texts[props.name])),
     error && h("p", {id: "dialog-error", role: "alert"}, error),
     h("div", {class: "buttons"},
       yes && h("button", {type: "button", id: "dialog-no", onclick: () => dialog.close()}, "Cancel"),
@@ -43,6 +50,9 @@ export function show_dialog(content, texts = {}) {
   latest = latest.then(() => (n_closings === n_before ? open(content, texts) : null))
   return latest
 }
+
+// The result changes with the view, and when the data goes.
+export const count_closings = () => n_closings
 
 // Cancels the open dialog and those that wait for it.
 export function close_dialogs() {

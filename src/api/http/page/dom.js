@@ -1,10 +1,11 @@
 // Access to elements, and the formatting of names, numbers and times.
 
-export const $ = (id) => document.getElementById(id)
+export const $ = (id) => /** @type {HTMLElement} */ (document.getElementById(id))
 
 export const fold = (name) => name.toLowerCase().replaceAll("_", "-")
 export const number = (n) => n.toLocaleString("en")
 export const plural = (n, word) => `${number(n)} ${word}${n === 1 ? "" : "s"}`
+export const percent_text = (ppm) => `${Number((ppm / 10000).toPrecision(3))} %`
 
 // 75000 -> "1 min 15 s"
 export function duration(ms) {
@@ -22,6 +23,13 @@ export function time_text(ms) {
   return time.toLocaleDateString("en-GB", {day: "numeric", month: "short"})
 }
 
+// Returns the time of day, after the date if that is not today.
+export function date_time_text(ms) {
+  const time = new Date(ms).toLocaleTimeString("en-GB")
+  const day = time_text(ms)
+  return day === time ? time : `${day} ${time}`
+}
+
 // Names what a drain or a share selects, as in "tag canary". Returns "" for the drain of a single instance.
 export const selection_text = (o) => ["host", "tag", "region"].filter((kind) => kind in o).map((kind) => `${kind} ${o[kind]}`).join()
 
@@ -35,6 +43,8 @@ export function drain_text(drain) {
   const scope = drain.region && !drain.service ? " for all services" : ""
   return with_origin(`${selection_text(drain)} drained${scope}`.trim(), drain)
 }
+
+export const share_text = (share) => with_origin(`tag ${share.tag} has a share of ${share.share} %`, share)
 
 export const instance_path = (i) => fold(`${i.service}/${i.id}`)
 export const service_url = (name) => `#/${encodeURIComponent(name)}`

@@ -105,8 +105,8 @@ const build = memoize((typed, instances, overrides, reports, names, ...listings)
   for (const i of instances) {
     const own = agent_of(i)
     const host = i.host_address ? by_agent.get(own?.hash) ?? host_at(i.host_address) : places.get(instance_path(i))
-    const is_described = !typed || [fold(i.service), fold(host ?? ""), description_key(i)].some(matches)
-    const found = i.address.split(",").filter((a) => is_described || [a, ...i.resolved ?? []].some((text) => matches(fold(`${text} ${text}:${i.port}`))))
+    const description = typed && [fold(i.service), fold(host ?? ""), description_key(i)].join("\n")
+    const found = i.address.split(",").filter((a) => !typed || [a, ...i.resolved ?? []].some((text) => matches(`${description}\n${fold(`${text} ${text}:${i.port}`)}`)))
     if (found.length === 0) continue
     for (const name of host ? [host] : found) group(hosts, fold(name), name).instances.push(i)
     if (own) group(agents, own.hash, own.name).instances.push(i)
@@ -124,7 +124,10 @@ const build = memoize((typed, instances, overrides, reports, names, ...listings)
     if (is_found || agents.has(report.agent)) group(agents, report.agent, report.name).report = report
   }
   const reported = new Set(reports.flatMap((r) => r.drains).map((d) => d.host))
-  for (const o of overrides) if (o.host && !reported.has(o.host)) add_drain(host_at(o.host), o, matches(fold(o.host)))
+  // A narrow token gets no report of another token's host, whose own drain is stored as TOKEN@ADDRESS.
+  const unreported = new Set(instances.map((i) => i.host_address).filter((address) => !by_address.has(address)))
+  const drained_host = (key) => (unreported.has(key.split("@").pop()) ? key.split("@").pop() : host_at(key))
+  for (const o of overrides) if (o.host && !reported.has(o.host)) add_drain(drained_host(o.host), o, matches(fold(o.host)))
   return {hosts: listed(hosts, host_row, "host"), agents: listed(agents, agent_row, "agent"), drained}
 })
 

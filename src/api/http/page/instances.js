@@ -1,16 +1,18 @@
 // Service detail view: instances, health check results and leases.
 
 import {deregister, drain, silence, undrain} from "./actions.js"
-import {$, compare, drain_text, duration, fold, memoize, number, plural, with_origin} from "./dom.js"
-import {alerts_of, draw as draw_page, draw_soon, health, model} from "./model.js"
+import {$, compare, drain_text, duration, fold, memoize, number, percent_text, plural} from "./dom.js"
+import {alerts_of, draw as draw_page, draw_soon, health, is_unpublished, model} from "./model.js"
 import {name_list} from "./query.js"
 import {h, render} from "./render.js"
 import {read} from "./resources.js"
 import {endpoints, instance_key, matcher, meta_pairs} from "./search.js"
 import {absence, action_button, alert_row} from "./status.js"
+import {group_heading, group_key, traffic_buttons, traffic_content} from "./traffic.js"
 
 const SHOWN_MAX = 300
 const SEARCHED_MIN = 8
+const EMPTY_GROUPS_MAX = 20
 const EXPIRED_MAX = 20
 const COUNTDOWN_MS = 500
 
@@ -54,53 +56,18 @@ function region_of(i, service) {
   return service.regions.length > 0 ? `${i.region} (unknown)` : i.region
 }
 
-const TARGETS_MAX = 4 // maximum number of target regions listed per line
-
-// Describes the spillover of a region. Returns null if all its traffic stays local.
-function spillover_line({region, served, expected, answered_by: by}) {
-  const all = Object.keys(by).sort((a, b) => by[b] - by[a])
-  if (expected === 0 || !all.some((r) => r !== region)) return null
-  const names = all.slice(0, TARGETS_MAX).map((r) => `${r} ${by[r]} %`)
-  if (all.length > TARGETS_MAX) names.push(`${all.length - TARGETS_MAX} more`)
-  return h("p", {}, `Region ${region} is at ${Math.round((100 * served) / expected)} % capacity. Traffic is sent to ${names.join(", ")}.`)
-}
-
-function effect_line({region, share, tagged, others, overloaded}, tag) {
-  const text = tagged + others === 0 ? "no instance is served"
-    : `${tag} gets ${share} % on ${plural(tagged, "instance")}, and ${100 - share} % goes to ${plural(others, "other")}`
-  const warning = overloaded && ` This overloads ${overloaded === "tagged" ? tag : "the others"}.`
-  return h("p", {}, `${region ? `In ${region}` : "Now"}, ${text}.`, warning && h("b", {}, warning))
-}
-
-// A drain is listed here even if it covers no instance, because it will take those that register later.
-const steering_lines = ({share, drains}) => [...drains.map((d) => h("p", {}, drain_text(d))),
-  ...share ? [h("p", {}, with_origin(`tag ${share.tag} has a share of ${share.share} %`, share)), ...share.effects.map((e) => effect_line(e, share.tag))] : []]
-
 const weight = (i) => i.override_weight ?? i.weight ?? 1
 const priority = (i) => i.override_priority ?? i.priority ?? 0
 
-const is_active = (i) => ["passing", "warning", "doubtful", "last_resort"].includes(i.reason)
-
-// Sets `share` on the active instances, which divide the traffic by weight. Regions are separate pools, which the
-// instances without a region all belong to.
-function assign_shares(instances) {
-  const active = instances.filter(is_active)
-  for (const region of new Set(active.map((i) => i.in_region))) {
-    const pool = active.filter((i) => !region || !i.in_region || i.in_region === region)
-    const sum = pool.reduce((n, i) => n + weight(i), 0)
-    for (const i of pool) if (i.in_region === region) i.share = weight(i) / sum
-  }
-}
-
-function share_text(i) {
-  const percent = `${Number((100 * i.share).toPrecision(3))} % of traffic${i.in_region ? ` in ${i.in_region}` : ""}`
+function share_text(i, ppm) {
+  const percent = ppm > 0 && `${percent_text(ppm)} of traffic${i.in_region ? ` in ${i.in_region}` : ""}`
   // A drain takes the place of "not served", because a further line would move the rows below.
-  const exclusion = i.served || i.reason === "on_empty" ? i.reason : !i.drains && "not served"
+  const exclusion = i.reason === "hidden" ? "not in DNS" : i.served ? i.reason === "standby" && i.reason : !i.drains && "not served"
   return [`weight ${weight(i)}`, priority(i) > 0 && `priority ${priority(i)}`, i.by_share ? "set by the share" : "override_weight" in i && "overridden",
-          i.share ? percent : exclusion, i.unresolved].filter(Boolean).join(", ")
+          percent || exclusion, i.reason === "on_empty" && i.reason, i.unresolved].filter(Boolean).join(", ")
 }
 
-function row(i, service, explanation, age_ms) {
+function row(i, service, ppm, explanation, age_ms) {
   const {name} = service
   const is_unresolved = i.reason === "unresolved"
   const [verb, toggle] = i.draining ? ["Undrain", undrain] : ["Drain", drain]
@@ -111,7 +78,7 @@ function row(i, service, explanation, age_ms) {
     lease(i, age_ms),
     h("span", {class: "actions"}, action_button(verb, `${verb} ${i.id}`, () => toggle(name, i.id)),
       action_button("Deregister", `Deregister ${i.id}`, () => deregister(name, i.id), Boolean(i.file))),
-    h("div", {class: "details"}, h("span", {class: "share", title: i.reason_text}, share_text(i)),
+    h("div", {class: "details"}, h("span", {class: "share", title: i.reason_text}, share_text(i, ppm)),
       i.drains?.map((d) => h("span", {class: "drain"}, drain_text(d))), h("span", {class: "source"}, i.source),
       h("code", {class: "meta"}, meta_pairs(i).join(" "))),
     h("div", {class: "checks"}, check_lines(i, explanation)))
@@ -121,29 +88,42 @@ const RANKS = {critical: 0, lost: 0, held: 0, warning: 1, starting: 2, draining:
 const rank = (i) => (i.reason === "unresolved" || (i.finding && !i.draining) ? 0 : RANKS[i.state])
 
 // Rows are in the order of their IDs, so that no change of state moves them. The state only decides which are omitted.
+// A group without rows keeps its heading, which is the key to the bar.
 const select = memoize((service, typed, is_unhealthy_only) => {
   const matches = matcher(typed)
-  assign_shares(service.instances)
   const found = service.instances.filter((i) => (!is_unhealthy_only || rank(i) < RANKS.passing) &&
-    (!typed || matches(`${instance_key(i)}\n${fold(region_of(i, service))}\n${i.state}`)))
+    (!typed || matches(`${fold(service.name)}\n${instance_key(i)}\n${fold(region_of(i, service))}\n${i.state}`)))
+  const groups = service.groups.map((group) => ({group, rows: []}))
+  const rows_by_id = new Map(groups.flatMap(({group, rows}) => Object.keys(group.instances).map((id) => [id, rows])))
+
+  // The groups take turns, or a canary's few instances would be lost behind the many others.
   const by_id = (a, b) => compare(a.id, b.id)
-  return {n_found: found.length, shown: found.sort((a, b) => rank(a) - rank(b) || by_id(a, b)).slice(0, SHOWN_MAX).sort(by_id)}
+  const counts = new Map()
+  const ranked = found.sort(by_id).map((i) => {
+    const rows = rows_by_id.get(i.id)
+    counts.set(rows, (counts.get(rows) ?? 0) + 1)
+    return {i, rows, turn: counts.get(rows)}
+  })
+  const shown = ranked.sort((a, b) => rank(a.i) - rank(b.i) || a.turn - b.turn).slice(0, SHOWN_MAX)
+  for (const {i, rows} of shown.sort((a, b) => a.turn - b.turn)) rows?.push(i)
+  return {n_found: found.length, groups: groups.filter(({rows}, k) => rows.length > 0 || k < EMPTY_GROUPS_MAX)}
 })
 
 // Any other name may be a typing error.
 const is_listed = (service) => model.services.has(fold(service.name))
 
 function content(service, explained, age_ms) {
-  const {n_found, shown} = select(service, $("find-instance").value.trim(), $("troubled-only").checked)
-  const explanations = new Map(explained?.instances.map((i) => [i.id, i.text]))
+  const {n_found, groups} = select(service, $("find-instance").value.trim(), $("troubled-only").checked)
+  // A name with a dot may be that of another service's tag, whose instances the explanation then lists.
+  const explanations = new Map(service.hidden ? [] : explained?.instances.map((i) => [i.id, i.text]))
   // The row of an instance already shows its failed check.
   const alerts = alerts_of(service.name).filter((a) => a.event !== "critical" || a.gone)
   return [h("ul", {id: "alerts", key: "alerts", "aria-label": "Active alerts"}, alerts.map(alert_row)),
-    is_listed(service) && name_list(service),
+    name_list(service.names),
     h("div", {class: "warnings"}, explained?.warnings.map((text) => h("p", {}, text))),
-    h("div", {class: "steering"}, steering_lines(service)),
-    h("div", {class: "spillover"}, service.regions.map(spillover_line)),
-    h("ul", {class: "instances"}, shown.map((i) => row(i, service, explanations.get(i.id), age_ms))),
+    ...traffic_content(service),
+    ...groups.map(({group, rows}) => h("div", {key: group_key(group), class: "group"}, group_heading(service, group),
+      h("ul", {class: "instances"}, rows.map((i) => row(i, service, group.instances[i.id], explanations.get(i.id), age_ms))))),
     h("ul", {class: "expired"}, expired_of(explained).slice(-EXPIRED_MAX).reverse().map((i) => h("li", {}, i.text))),
     n_found === 0 && service.instances.length > 0 && h("p", {class: "more"}, "No matching instance."),
     n_found > SHOWN_MAX && h("p", {class: "more"}, `${number(n_found - SHOWN_MAX)} more instances are not shown. Use the search field to find them.`)]
@@ -152,20 +132,32 @@ function content(service, explained, age_ms) {
 const expired_of = (explained) => explained?.instances.filter((i) => ["expired", "crashed", "removed"].includes(i.state)) ?? []
 
 function summary_text(service, explained) {
+  if (is_unpublished(service)) return `Not in DNS. ${explained?.explanation[0] ?? ""}`
   if (service.registered > 0) return `${number(service.served)} of ${plural(service.registered, "instance")} served`
   return is_listed(service) && expired_of(explained).length > 0 ? "down" : explained?.explanation.join(" ")
 }
 
+let sought = null // for the view that is about to open
+
+// Lets the view of a service that is being opened show only the instances with this text, unless it has only a few.
+export function seek({name, registered}, text) {
+  sought = {key: fold(name), text: registered >= SEARCHED_MIN ? text : ""}
+  if (fold(model.selected ?? "") !== sought.key || !sought.text) return
+  $("find-instance").value = sought.text // the view is open already, so no reset follows
+  draw_soon()
+}
+
 export function reset() {
-  $("find-instance").value = ""
+  $("find-instance").value = sought?.key === fold(model.selected ?? "") ? sought.text : ""
   $("troubled-only").checked = false
+  sought = null
 }
 
 let countdown = 0
 
 export function draw() {
   const name = model.server && model.selected
-  const path = `/v1/services/${encodeURIComponent(name)}`
+  const path = `/v1/services/${encodeURIComponent(name)}?routing`
   const {data: service, error, requested_at} = name ? read(path, {follows: name}) : {}
   const explained = name ? read(`/v1/explain/${encodeURIComponent(name)}`, {follows: name}).data : null
   const is_live = model.connection === "live"
@@ -173,6 +165,7 @@ export function draw() {
   render($("service-name"), service?.name ?? name)
   render($("summary"), service && summary_text(service, explained))
   $("instance-filters").hidden = !(service?.instances.length >= SEARCHED_MIN || $("find-instance").value || $("troubled-only").checked)
+  render($("steer"), service?.registered > 0 && traffic_buttons(service))
   $("silence").hidden = !service
   $("silence").onclick = () => silence(service.name)
   render($("service-content"), service ? content(service, explained, is_live ? performance.now() - requested_at : 0) : name && absence(name, path, error))

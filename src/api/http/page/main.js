@@ -1,12 +1,13 @@
 // Entry point of the page. Follows the URL, and draws all views from the model.
 
-import {sign_in} from "./actions.js"
 import {reconnect} from "./connection.js"
 import {close_dialogs, show_dialog} from "./dialog.js"
 import {$} from "./dom.js"
 import {draw, model, set_draw} from "./model.js"
 import {REFUSALS} from "./net.js"
 import {collect, outdate} from "./resources.js"
+import {sign_in} from "./tokens.js"
+import * as callers from "./callers.js"
 import * as changes from "./changes.js"
 import * as hosts from "./hosts.js"
 import * as instances from "./instances.js"
@@ -14,6 +15,7 @@ import * as overview from "./overview.js"
 import * as query from "./query.js"
 import * as services from "./services.js"
 import * as status from "./status.js"
+import * as steering from "./steering.js"
 
 const DOUBLE_TAP_MS = 600
 const DOUBLE_TAP_PX = 24
@@ -33,14 +35,23 @@ function keep_focus(focused) {
 let had_data = false
 let is_first_outcome = true
 
+function reset_views() {
+  close_dialogs()
+  for (const view of [services, instances, hosts, query, changes]) view.reset()
+}
+
 function follow_connection() {
-  if (had_data && !model.server) close_dialogs() // they name services too
+  if (had_data && !model.server) { // dialogs, notes and fields name services too
+    reset_views()
+    model.notes.clear()
+    $("find").value = $("find-host").value = ""
+  }
   had_data = Boolean(model.server)
   if (is_first_outcome && model.connection === "refused" && REFUSALS.has(model.failure)) sign_in()
   is_first_outcome &&= ["connecting", "lost"].includes(model.connection)
 }
 
-const row_places = () => new Map([...document.querySelectorAll("li .action")].map((button) => button.closest("li"))
+const row_places = () => new Map([...document.querySelectorAll("li .action")].filter((button) => button.offsetParent).map((button) => button.closest("li"))
   .map((row) => [row, row.getBoundingClientRect().top]))
 
 let shifts = [] // when the rows have moved, and from where on
@@ -49,8 +60,9 @@ set_draw(() => {
   const focused = document.activeElement
   const before = row_places()
   follow_connection()
-  Object.assign(document.body.dataset, {connection: model.connection, view: model.server ? model.view : "none"})
-  for (const view of [status, overview, services, instances, hosts, query, changes]) view.draw()
+  Object.assign(document.body.dataset, {connection: model.connection, view: model.server ? model.view : "none",
+    doubt: Boolean(model.server?.not_ready_reason)})
+  for (const view of [status, overview, steering, services, instances, callers, hosts, query, changes]) view.draw()
   collect()
   keep_focus(focused)
   const after = row_places()
@@ -82,9 +94,8 @@ function route() {
   if (model.view === "overview") overview_view = save_view()
   model.selected = service_in_url()
   model.view = model.selected ? "service" : location.hash === "#hosts" ? "hosts" : "overview"
-  close_dialogs()
+  reset_views()
   outdate()
-  for (const view of [instances, hosts, query]) view.reset()
   draw()
   shifts = []
   restore_view(model.view === "overview" ? overview_view : {has_changes: true})

@@ -8,7 +8,7 @@ const DRAW_PAUSE_MS = 50 // changes that arrive in quick succession are drawn to
 
 /** @type {Model} */
 export const model = {connection: "connecting", failure: "", is_streaming: false, confirmed_at: 0, server: null,
-  services: new Map(), alerts: new Map(), view: "overview", selected: null}
+  services: new Map(), alerts: new Map(), view: "overview", selected: null, notes: new Set()}
 
 // Draws all views. Call it after the user's input, which the next key press may depend on.
 export let draw = () => {}
@@ -43,10 +43,11 @@ export function set_services(services) {
 }
 
 /** @param {Change} change */
-export function update_counts({service: name, registered, served, states, silent, down}) {
+export function update_counts({service, registered, served, states, silent, hidden, down}) {
   const n_before = model.services.size
-  if (registered === 0 && !down) model.services.delete(fold(name))
-  else model.services.set(fold(name), {name: model.services.get(fold(name))?.name ?? name, registered, served, states, silent})
+  const {name = service, withheld} = model.services.get(fold(service)) ?? {}
+  if (registered === 0 && !down) model.services.delete(fold(service))
+  else model.services.set(fold(service), {name, registered, served, states, silent, hidden, withheld})
   if (model.services.size !== n_before) sorted_keys = null
 }
 
@@ -66,12 +67,17 @@ const count = (s, ...states) => states.reduce((n, state) => n + (s.states[state]
 /** @type {(s: Service) => boolean} */
 export const is_down = (s) => s.served === 0 || count(s, "passing", "warning") === 0 // critical instances may be served too
 
+// Its instances count as served all the same, because the HTTP API has them.
+/** @type {(s: Service) => boolean} */
+export const is_unpublished = (s) => Boolean(s.hidden || s.withheld)
+
 // Keep it in step with cli/status/status_summary.c.
-/** @type {(s: Service) => "critical" | "warning" | "planned" | "passing"} */
+/** @type {(s: Service) => "critical" | "warning" | "unpublished" | "planned" | "passing"} */
 export function health(s) {
   const [worst_alert] = alerts_of(s.name)
   const planned = count(s, "draining", "maintenance", "starting")
   if (is_down(s) || worst_alert?.severity === "critical") return "critical"
   if (worst_alert || s.silent || Math.min(s.served, count(s, "passing")) + planned < s.registered) return "warning"
+  if (is_unpublished(s)) return "unpublished"
   return planned > 0 ? "planned" : "passing"
 }

@@ -4,7 +4,7 @@
 // outage has more than the server lists.
 
 import {$, number, plural, service_url, time_text} from "./dom.js"
-import {alerts_of, health, is_down, model} from "./model.js"
+import {alerts_of, health, is_down, is_unpublished, model} from "./model.js"
 import {REFUSALS} from "./net.js"
 import {h, render} from "./render.js"
 import {read} from "./resources.js"
@@ -15,7 +15,7 @@ const REASON_MS = 250 // the rows take turns at this pace
 const REASON_MAX_AGE_MS = 2000
 const ANNOUNCED_MAX = 3
 
-const RANKS = {critical: 0, warning: 1, planned: 2, info: 2}
+const RANKS = {critical: 0, warning: 1, unpublished: 2, planned: 3, info: 3}
 
 // Returns the server's sentence about the instance that matters most: a failure precedes a drain or a start.
 function instance_reason({instances}, alerts) {
@@ -30,7 +30,8 @@ function reason_text(service, n_rows) {
     {follows: service.name, max_age_ms: Math.max(REASON_MAX_AGE_MS, n_rows * REASON_MS), is_paused: model.view !== "overview"})
   const alerts = alerts_of(service.name)
   const shortages = alerts.filter((a) => a.event === "shortage").map(alert_text) // these concern no single instance
-  const lines = [...shortages, explained && instance_reason(explained, alerts)].filter(Boolean)
+  const reason = explained && (is_unpublished(service) ? explained.explanation[0] : instance_reason(explained, alerts))
+  const lines = [...shortages, reason].filter(Boolean)
   return (lines.length > 0 ? lines : alerts.slice(0, 1).map(alert_text)).join("\n")
 }
 
@@ -39,12 +40,13 @@ function counts_text(s) {
   if (s.registered === 0) return s.is_unregistered ? "no instances" : "down"
   const states = Object.entries(s.states).filter(([state]) => state !== "passing").map(([state, n]) => `${number(n)} ${state}`)
   if (s.silent > 0) states.push(`${number(s.silent)} silent`)
-  return [`${number(s.served)} of ${number(s.registered)} served`, ...states].join(", ")
+  const served = is_unpublished(s) ? `${plural(s.registered, "instance")}, not in DNS` : `${number(s.served)} of ${number(s.registered)} served`
+  return [served, ...states].join(", ")
 }
 
 function row({key, severity, service, alert, is_silenced}, _, all) {
   const counts = service && counts_text(service) + (is_silenced ? " (alerts silenced)" : "")
-  return h("li", {key, "data-state": severity}, h("span", {class: "badge"}, severity),
+  return h("li", {key, "data-state": severity}, h("span", {class: "badge"}, severity === "unpublished" ? "no DNS" : severity),
     h("p", {}, service ? h("a", {href: service_url(service.name)}, service.name) : h("b", {}, "Server"), " ", h("span", {class: "counts"}, counts)),
     h("p", {class: "reason"}, service ? reason_text(service, all.length) : alert_text(alert)))
 }
@@ -70,12 +72,22 @@ function service_problems(services) {
                                  a.served_share - b.served_share || (a.key < b.key ? -1 : 1))
 }
 
-function headline(n_services, failing, n_server_alerts) {
+// Only some tokens get the server's alert about its own trouble, so this does not count on it.
+const doubt = (server) => server?.not_ready_reason && (server.stale ? "The data is stale" : "The server is not ready")
+
+function headline({server, services}, problems, failing, n_server_alerts) {
   const down = failing.filter((p) => p.severity === "critical" && is_down(p.service)).length
   const degraded = failing.length - down
-  return [failing.length === 0 && (n_services === 0 ? "No services are registered" : "All services are healthy"),
+  const unpublished = problems.filter((p) => p.severity === "unpublished").length
+  const is_all_well = failing.length === 0 && unpublished === 0
+  return [doubt(server) || (is_all_well && (services.size === 0 ? "No services are registered" : "All services are healthy")),
           down > 0 && `${plural(down, "service")} down`, degraded > 0 && `${plural(degraded, "service")} degraded`,
+          unpublished > 0 && `${plural(unpublished, "service")} not in DNS`,
           n_server_alerts > 0 && plural(n_server_alerts, "server alert")].filter(Boolean).join(", ")
+}
+
+function doubt_detail({stale, not_ready_reason: reason}) {
+  return stale ? "This server is not in contact with etcd. It shows what it last knew, which may no longer be true." : reason && `The reason: ${reason}.`
 }
 
 // Returns what takes the place of the verdict while the page cannot know it, or null.
@@ -100,13 +112,14 @@ export function draw() {
   $("unlisted-alerts").hidden = !server?.unlisted_alerts
   $("first-step").hidden = model.connection !== "live" || !server || services.size > 0
 
-  const failing = of_services.filter((p) => p.severity !== "planned")
+  const failing = of_services.filter((p) => RANKS[p.severity] <= RANKS.warning)
   const n_problems = failing.length + of_server.length
   const unknown = outage()
-  const text = unknown?.text ?? headline(services.size, failing, of_server.length)
+  const text = unknown?.text ?? headline(model, of_services, failing, of_server.length)
   const worst = unknown ? [] : failing.slice(0, ANNOUNCED_MAX).map((p) => p.service.name)
   render($("headline"), text)
-  render($("outage"), unknown?.detail)
+  render($("outage"), unknown ? unknown.detail : doubt_detail(server))
   render($("announce"), text + (worst.length > 0 ? `: ${worst.join(", ")}` : ""))
-  document.title = unknown?.detail !== undefined ? `${text} – rollcall` : n_problems > 0 ? `(${n_problems}) rollcall` : "rollcall"
+  const caveat = unknown ? unknown.detail !== undefined && text : doubt(server)
+  document.title = caveat ? `${caveat} – rollcall` : n_problems > 0 ? `(${n_problems}) rollcall` : "rollcall"
 }

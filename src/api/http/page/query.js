@@ -81,35 +81,19 @@ $("query").addEventListener("submit", (event) => {
 })
 $("query").addEventListener("keydown", (event) => event.key === "Escape" && close())
 
-// Returns the DNS names of a service without the domain, each with a record type and a description. See rollcalld(8).
-function names_of({name, instances, hidden, virtual = {}}) {
-  if (hidden) return []
-  const ports = new Set(instances.flatMap((i) => i.ports.map((p) => `_${p.name}._${p.protocol}`)))
-  const tags = new Set(instances.flatMap((i) => i.tags.map(dns_spelling)).filter((tag) => /^[\w-]+(\.[\w-]+)*$/.test(tag)))
-  const taken = new Set(["all", "peers", ...instances.map((i) => fold(i.id))]) // these take precedence over a tag
-  const is_ipv6 = instances.length > 0 && instances.every((i) => /^[^,]*:[^,]*$/.test(i.address))
-  const type = is_ipv6 ? "AAAA" : "A"
-  return [[name, type, "The healthy instances"],
-          [`all.${name}`, type, "Every healthy address, including standby instances"],
-          [`peers.${name}`, type, "Every registered instance, healthy or not"],
-          ...Object.entries(virtual).map(([at, full]) => [full, at.startsWith("[") ? "AAAA" : "A", "A fixed address, for hosts that run rollcall-virtual", at]),
-          ...[...ports].sort().map((port) => [`${port}.${name}`, "SRV", "A named port of the healthy instances"]),
-          ...[...tags].sort().map((tag) => [`${taken.has(tag) ? "all." : ""}${tag}.${name}`, type, `The healthy instances with the tag ${tag}`])]
-}
+const NAME_TITLES = {service: "The healthy instances", all: "Every healthy address, including standby instances",
+  peers: "Every registered instance, healthy or not", virtual: "A fixed address, for hosts that run rollcall-virtual",
+  port: "A named port of the healthy instances", tag: "The healthy instances with this tag"}
 
-function name_item([relative, type, title, address]) {
-  const name = full_name(relative)
+function name_item({name, kind, type, address}) {
   function onclick() {
     $("name").value = name
     $("type").value = type
     run()
     $("query").scrollIntoView({block: "nearest"})
   }
-  return h("li", {key: name, title}, h("code", {}, name), address && h("small", {}, address),
+  return h("li", {key: `${name} ${address}`, title: NAME_TITLES[kind]}, h("code", {}, name), address && h("small", {}, address),
     h("button", {"aria-label": `dig ${name}`, onclick}, "dig"))
 }
 
-export function name_list(service) {
-  const names = model.server.domains.length > 0 ? names_of(service).slice(0, NAMES_MAX) : []
-  return names.length > 0 && h("ul", {class: "names"}, h("li", {}, "DNS names"), names.map(name_item))
-}
+export const name_list = (names) => names.length > 0 && h("ul", {class: "names"}, h("li", {}, "DNS names"), names.slice(0, NAMES_MAX).map(name_item))

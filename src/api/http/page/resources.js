@@ -98,10 +98,10 @@ export function outdate(service) {
   }
 }
 
-// Abandons the requests, and makes every response due at once.
+// Abandons the requests, and makes every response due at once. A paused one goes, because the rights may have changed.
 export function restart_loading() {
   for (const resource of resources.values()) {
     resource.loading?.abort()
-    Object.assign(resource, {fresh_until: 0, resting_until: 0})
+    Object.assign(resource, {fresh_until: 0, resting_until: 0}, resource.is_paused && {data: null})
   }
 }

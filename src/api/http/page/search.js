@@ -30,12 +30,13 @@ function address_pattern(text) {
   }
 }
 
-// The resulting function takes a folded text.
+// The resulting function takes a folded text, which must have each of the words.
 /** @type {(typed: string) => (key: string) => boolean} */
 export function matcher(typed) {
-  const text = fold(typed.trim())
-  const pattern = address_pattern(text)
-  return (key) => (pattern ? pattern.test(key) : key.includes(text))
+  /** @type {string[]} */
+  const texts = fold(typed).trim().split(/\s+/)
+  const words = texts.map((text) => ({text, pattern: address_pattern(text)}))
+  return (key) => words.every(({text, pattern}) => (pattern ? pattern.test(key) : key.includes(text)))
 }
 
 // Returns the folded labels of a DNS name or URL that precede a domain, which the user may still be typing.

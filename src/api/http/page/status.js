@@ -1,10 +1,11 @@
-// The header, the nodes of a cluster, and the rows of alerts and silences.
+// The header, the nodes of a cluster, the notes on actions, and the rows of alerts and silences.
 
-import {dismiss, end_silence, sign_in, silence_scope, use_token} from "./actions.js"
+import {dismiss, end_silence, silence_scope} from "./actions.js"
 import {$, compare, duration, fold, number, plural} from "./dom.js"
-import {model} from "./model.js"
+import {is_unpublished, model} from "./model.js"
 import {REFUSALS, failure_text, stored_token} from "./net.js"
 import {h, render} from "./render.js"
+import {sign_in, sign_out} from "./tokens.js"
 
 export const action_button = (text, label, onclick, disabled = false) =>
   h("button", {class: "action", "aria-label": label, onclick, disabled}, text)
@@ -61,7 +62,7 @@ function totals_text() {
   let served = 0
   for (const s of model.services.values()) {
     registered += s.registered
-    served += s.served
+    served += is_unpublished(s) ? 0 : s.served
   }
   return `${plural(model.services.size, "service")}, ${number(served)} of ${plural(registered, "instance")} served`
 }
@@ -71,7 +72,8 @@ export function draw() {
   render($("node"), server && [server.node, server.not_ready_reason].filter(Boolean).join(": "))
   render($("totals"), server && totals_text())
   render($("link"), connection === "refused" && !REFUSALS.has(model.failure) ? "refused" : LINK_TEXTS[connection])
-  render($("account"), server?.tokens && (stored_token() ? h("button", {onclick: () => use_token(null)}, "Sign out") : sign_in_button()))
+  render($("account"), server?.tokens && (stored_token() ? h("button", {onclick: sign_out}, "Sign out") : sign_in_button()))
   render($("silences"), server?.silences.filter((s) => !selected || covers(s.service, selected)).sort((a, b) => compare(a.service, b.service)).map(silence_row))
+  render($("notes"), [...model.notes].map(({text, is_progress}) => h("p", {key: text, class: is_progress && "progress"}, text)))
   render($("cluster"), server && !selected && cluster_content(server))
 }

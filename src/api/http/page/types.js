@@ -12,9 +12,10 @@
  * @property {number} served
  * @property {Record<string, number>} states
  * @property {number} [silent]
+ * @property {boolean} [hidden]
  */
 
-/** @typedef {Counts & {name: string}} Service */
+/** @typedef {Counts & {name: string, withheld?: boolean}} Service */
 
 /**
  * An event of the type "change", or "override", which lacks the counts and may lack the service.
@@ -30,12 +31,37 @@
  * @property {boolean} [served] missing in the list of all instances
  * @property {string | null} source
  * @property {string[]} tags
+ * @property {string[]} [check_tags]
  * @property {Record<string, string>} meta
  * @property {string[]} [resolved]
  * @property {{name: string, number: number}[]} ports
  * @property {Record<string, string>} region_addresses
- * @property {{draining?: boolean}[]} [drains] `draining` marks its own; missing in the list of all instances
+ * @property {Override[]} [drains] missing in the list of all instances
  */
+
+/**
+ * @typedef {object} Override
+ * @property {string} [service]
+ * @property {string} [id]
+ * @property {string} [host]
+ * @property {string} [tag]
+ * @property {string} [region]
+ * @property {boolean} [draining] marks the drain of a single instance
+ * @property {number} [share]
+ * @property {ShareEffect[]} [effects] the first is for the clients outside all regions
+ * @property {string} [author]
+ * @property {number} [time_us]
+ * @property {string} [reason]
+ */
+
+/** @typedef {{region: string | null, share: number, tagged: number, others: number, overloaded?: string}} ShareEffect */
+/** @typedef {{region: string, served: number, expected: number, answered_by: Record<string, number>}} Region */
+/** @typedef {{region: string | null, tagged: boolean, registered: number, served: number, share_ppm: number}} TrafficGroup */
+/** @typedef {Service & {instances: Instance[], share?: Override, drains: Override[], regions: Region[], groups: TrafficGroup[]}} ServiceDetail */
+/** @typedef {{complete: boolean, names: {name: string, up: number, text: string}[]}} Forecast */
+/** @typedef {{client: string, host?: string, time_us: number}} Caller */
+/** @typedef {{since_us: number, complete: boolean, callers: Caller[]}} Callers */
+/** @typedef {{service: string, until_us: number, author: string, note: string}} Silence */
 
 /**
  * @typedef {object} Alert
@@ -51,7 +77,9 @@
 /**
  * @typedef {object} Server
  * @property {boolean} tokens
+ * @property {number} time_us
  * @property {string[]} domains
+ * @property {Silence[]} silences
  * @property {Alert[]} alerts
  * @property {number} unlisted_alerts
  */
@@ -71,7 +99,10 @@
  * @property {Map<string, Alert[]>} alerts by folded service name, the critical ones first; the server's own have ""
  * @property {"overview" | "service" | "hosts"} view
  * @property {string | null} selected the service of the view, as the URL spells it
+ * @property {Set<Note>} notes
  */
+
+/** @typedef {{text: string, is_progress?: boolean}} Note a line on an action, which is shown in every view */
 
 /**
  * Says when a response must be requested again. The times are those of performance.now().
@@ -111,25 +142,40 @@
  * @typedef {object} Dialog
  * @property {string} title
  * @property {string} text
+ * @property {string} [facts] the part of the text whose change voids a confirmation, if that is not all of it
  * @property {string} [command]
  * @property {string} [error] why the previous attempt has failed
  * @property {string} [yes] the label of the button that confirms; without it, the dialog can only be closed
- * @property {Props[]} [fields] each has a label and the attributes of an input
+ * @property {Props[]} [fields] each has a label, the attributes of an input, and optionally `suggestions`
  */
 
 /**
  * @typedef {object} Write
  * @property {string} method
  * @property {string} path
- * @property {(string | false | null)[]} words the arguments with which rollcall does the same
+ * @property {(string | false | null | undefined)[]} words the arguments with which rollcall does the same
  */
 
 /**
  * @typedef {object} Action
  * @property {string} what completes "Cannot …"
  * @property {string} service the name or pattern for which it needs the right to write
- * @property {() => Dialog | null | Promise<Dialog | null>} [ask] what the user must confirm, by the present facts
+ * @property {boolean} [is_removal] it takes instances out of DNS
+ * @property {(get: Get) => Dialog | null | Promise<Dialog | null>} [ask] what the user must confirm, by the present facts
  * @property {(entered: Entered) => Write} write
+ */
+
+/** @typedef {(path: string) => Promise<any>} Get reads from the API with the token that will write */
+
+/**
+ * An action on its way.
+ * @typedef {object} Attempt
+ * @property {Action} action
+ * @property {number} n_closings the result of count_closings() at the click
+ * @property {Entered} entered
+ * @property {Dialog} [confirmed]
+ * @property {string} [rejection] the server's objection to a text that was entered
+ * @property {string} [new_token] one that the user has entered for this action
  */
 
 /** @typedef {(service: string, id: string) => Promise<unknown>} InstanceAction */

@@ -93,6 +93,19 @@ class Browser:
         self._devtools("Network.enable")
         self._devtools("Network.setBlockedURLs", urls=patterns)
 
+    @contextlib.contextmanager
+    def slow_link(self, latency_ms):
+        def delay(ms):
+            self._devtools("Network.emulateNetworkConditions", offline=False, latency=ms, downloadThroughput=-1,
+                           uploadThroughput=-1)
+
+        self._devtools("Network.enable")
+        delay(latency_ms)
+        try:
+            yield
+        finally:
+            delay(0)
+
     def open(self, url):
         self._call("POST", "/url", {"url": url})
 
@@ -146,11 +159,32 @@ class Browser:
             self._devtools("Target.closeTarget", targetId=other)
             self._call("POST", "/window", {"handle": own})
 
+    @contextlib.contextmanager
+    def in_time_zone(self, name):
+        self._devtools("Emulation.setTimezoneOverride", timezoneId=name)
+        try:
+            yield
+        finally:
+            self._devtools("Emulation.setTimezoneOverride", timezoneId="")
+
     def accept_certificates(self, are_accepted):
         self._devtools("Security.setIgnoreCertificateErrors", ignore=are_accepted)
 
     def type(self, selector, text):
         self._call("POST", f"/element/{self._find(selector)}/value", {"text": text})
+
+    def press(self, keys):
+        """Types into the element that has the focus."""
+        actions = [{"type": kind, "value": key} for key in keys for kind in ("keyDown", "keyUp")]
+        self._call("POST", "/actions", {"actions": [{"type": "key", "id": "keyboard", "actions": actions}]})
+
+    def paste(self, text):
+        """Inserts the text at once into the element that has the focus."""
+        self._devtools("Input.insertText", text=text)
+
+    def compose(self, text):
+        """Types the text with an input method, and leaves the composition open."""
+        self._devtools("Input.imeSetComposition", text=text, selectionStart=len(text), selectionEnd=len(text))
 
     def wait(self, condition, deadline=TIMEOUT_S, what="the page"):
         return wait_until(condition, deadline, what)

@@ -1,6 +1,8 @@
 """The web page in headless Chromium, including accessibility checks with axe-core."""
 
+import datetime
 import itertools
+import json
 import os
 import re
 import shutil
@@ -17,12 +19,12 @@ from fake_engine import FakeEngine
 from http_client import http_request
 from source_tree import source_path
 from waiting import TIMEOUT_S, sometimes, stays
-from web_page import (MARKS, TOKENS, answer, changes, open_changes, press, problems, register_checked, rows, states,
-                      without_times)
+from web_page import (MARKS, TOKENS, answer, changes, open_changes, press, problems, register_checked, rows, show,
+                      states, without_times)
 
 pytestmark = MARKS
 
-PAGE_MAX = 100_000  # total size of all files, in bytes
+PAGE_MAX = 130_000  # total size of all files, in bytes
 SHOWN_MS = 200      # maximum delay between an event and its display
 
 
@@ -294,6 +296,68 @@ def test_every_listed_name_resolves(page):
     assert b.run("return getSelection().toString().trim()") == names[0]
 
 
+def test_no_name_is_listed_that_dns_lacks(server, chromium):
+    s = server(files={"zone": "taken.web A 192.0.2.1\n"}, options={"dns.zone_file": "{directory}/zone"})
+    b = chromium
+    s.call("REGISTER", "web", "10.0.0.5", 80, "TAG", "-y", "TAG", "y-", "TAG", "x" * 64, "TAG", "taken", "TAG", "blue")
+    b.open(f"http://{s.http}/#/web")
+    b.wait(lambda: b.texts(".names code"))
+    assert b.texts(".names code") == [s.name(f"{labels}web").rstrip(".")
+                                      for labels in ("", "all.", "peers.", "blue.", "all.taken.")]
+
+
+def test_a_service_that_is_not_in_dns_says_what_explain_says(page):
+    b = page.page
+    page.call("REGISTER", "shop.orders", "10.0.0.5", 80, "ID", "a")
+    sentence = json.loads(page.cli("explain", "shop.orders", "--json").stdout)["explanation"][0]
+    b.wait(lambda: rows(b))
+    assert rows(b) == ["shop.orders\nno DNS"]
+    b.wait(lambda: problems(b) == [f"no DNS shop.orders 1 instance, not in DNS {sentence}"])
+    assert b.texts("#headline") == ["1 service not in DNS"]
+    assert b.texts("#totals") == ["1 service, 0 of 1 instance served"]
+    b.click("#problems a")
+    b.wait(lambda: b.texts(".summary") == [f"Not in DNS. {sentence}"])
+    assert b.run("return document.querySelector('#service').dataset.state") == "unpublished"
+    assert b.texts(".share") == ["weight 1, not in DNS"] and b.texts(".names") == []
+
+
+def test_a_service_shows_its_callers(page):
+    b = page.page
+    page.call("REGISTER", "web", "10.0.0.5", 80)
+    b.open(f"http://{page.http}/#/web")
+    b.wait(lambda: "".join(b.texts("#callers p")).startswith("No client has looked it up since "))
+    page.query_records(page.name("web"), "A")
+    b.wait(lambda: without_times(b.texts("#callers li")) == ["127.0.0.1 TIME"])
+    assert without_times(b.texts("#callers p")) == ["1 client looked it up since TIME."]
+
+
+def test_a_service_shows_its_history_for_a_chosen_period(page):
+    b = page.page
+
+    def choose(name, value):
+        b.run("const e = document.getElementById(arguments[0]); e.value = arguments[1];"
+              "e.dispatchEvent(new Event('input', {bubbles: true}))", name, value)
+
+    def local_time(hours):
+        return (datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(hours=9 + hours)).isoformat()[:16]
+
+    page.call("REGISTER", "db", "10.0.0.5", 80)
+    for n in range(120):
+        page.call("REGISTER", "web", "10.0.0.5", 1 + n, "ID", f"web-{n}")
+    with b.in_time_zone("Asia/Tokyo"):  # The server's is another.
+        show(b, page, "#/web")
+        b.wait(lambda: len(changes(b)) == 100)
+        choose("period", "1d")
+        b.wait(lambda: len(changes(b)) == 120 and changes(b)[-1] == "web web-0 registered, passing")
+        assert without_times(b.texts("#period-note")) == ["The history is complete only since TIME."]
+        choose("period", "other")
+        choose("since", local_time(-2))
+        choose("until", local_time(-1))
+        b.wait(lambda: changes(b) == [] and b.texts("#period-note")[0].startswith("No change is recorded"))
+        choose("until", local_time(0))
+        b.wait(lambda: len(changes(b)) == 120)
+
+
 def test_a_virtual_address_is_shown(page):
     b = page.page
     page.cli("config", "apply", page.write("shared.conf", "[service web]\nvirtual = 198.18.0.10:80\n"))
@@ -485,7 +549,7 @@ def test_regions_and_spillover_are_shown(server, chromium):
                *(["REGION", region] if region else []))
         s.call("REPORT", "web", one, "PASSING")
     b.open(f"http://{s.http}/#/web")
-    b.wait(lambda: b.texts(".region") == ["eu", "eu", "us", "mars (unknown)", ""])
+    b.wait(lambda: b.texts(".region") == ["eu", "eu", "mars (unknown)", "us", ""])
     assert b.texts(".spillover") == []
     s.call("REPORT", "web", "a", "CRITICAL")
     s.call("REPORT", "web", "b", "CRITICAL")
@@ -738,8 +802,10 @@ def axe(tmp_path_factory):
 def test_axe_finds_nothing_serious(page, axe, is_dark, width):
     b = page.page
     for i, status in enumerate(["PASSING", "WARNING", "CRITICAL"]):
-        page.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"web-{i}", "TAG", "blue", "CHECK", "ttl 1h")
+        page.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"web-{i}", "TAG", "green" if i else "blue",
+                  "REGION", "eu", "CHECK", "ttl 1h")
         page.call("REPORT", "web", f"web-{i}", status, "what it said")
+    page.call("GROUP", "web", "TAG", "blue", "SHARE", 10)
     page.call("REGISTER", "db", "10.0.0.9", 80, "ID", "a-qblyb9kf", "SOURCE", "container db on app1")
     register_checked(page, "mail", "CRITICAL")
     page.call("SILENCE", "web", "1h")

@@ -1,5 +1,6 @@
 """The buttons of the web page act on the target that they name, and on no other."""
 
+import re
 import shlex
 import signal
 import socket
@@ -8,6 +9,7 @@ import time
 import pytest
 
 import browser
+from http_target import HttpTarget
 from listing import listed
 from source_tree import source_path
 from waiting import stays
@@ -164,7 +166,7 @@ def test_a_dialog_returns_if_its_facts_have_changed(server, b):
     b.wait(lambda: is_dialog_open(b))
     s.call("DRAIN", "web", "b")
     answer(b, "Drain 10.0.0.1?", reason="fan")
-    b.wait(lambda: "will remain of web" in str(b.texts("#dialog-text")))
+    b.wait(lambda: "web will have no instance." in str(b.texts("#dialog-text")))
     assert s.call("OVERRIDE") == [] and b.run("return document.querySelector('#dialog input').value") == "fan"
 
 
@@ -193,7 +195,7 @@ def test_draining_the_last_served_instance_asks_first(server, b):
     b.wait(lambda: not is_dialog_open(b))
     assert s.query_records(s.name("web"), "A") == ["10.0.0.2"]
     press(b, "Drain b")
-    assert "b is the last served instance of web" in answer(b, "Drain b?")
+    assert answer(b, "Drain b?") == "web will have no instance."
     b.wait(lambda: drained(s, "web") == ["a", "b"])
 
 
@@ -214,10 +216,11 @@ def test_the_drain_of_a_host_names_the_services_that_it_empties(server, b):
     register(s, "db", "a")
     show(b, s, "#hosts")
     press(b, "Drain 10.0.0.2")
-    assert "No healthy instance" not in answer(b, "Drain 10.0.0.2?", reason="")
+    assert "will have" not in answer(b, "Drain 10.0.0.2?", reason="")
     b.wait(lambda: "web (maintenance)" in b.texts("#host-list a"))
     press(b, "Drain 10.0.0.1")
-    assert answer(b, "Drain 10.0.0.1?", reason="").endswith("No healthy instance will remain of db, web.")
+    assert answer(b, "Drain 10.0.0.1?", reason="").splitlines()[1:] == \
+        ["db will have no instance.", "web will have no instance."]
 
 
 @pytest.mark.parametrize("pattern, scope", [("*", "all services"), ("w*", "all matching services")])
@@ -279,3 +282,59 @@ def test_the_command_of_the_empty_page_is_that_of_the_readme(server, b):
         s.cli(*shlex.split(command.replace("8080", str(backend.getsockname()[1])))[2:])
         b.wait(lambda: rows(b) and b.texts("#first-step") == [])
         assert [i["lease_ms"] for i in listed(s, "user_service")] == [0]
+
+
+def test_the_dialog_says_what_dns_will_serve_after_the_drain(server, b):
+    s, good, bad = server(), HttpTarget(), HttpTarget()
+    try:
+        for one, target in ("a", good), ("b", bad):
+            target.start()
+            s.call("REGISTER", "web", "127.0.0.1", target.port, "ID", one, "CHECK", f"http://:{target.port}/")
+        show(b, s, "#/web")
+        b.wait(lambda: states(b) == {"a": "passing", "b": "passing"})
+        bad.status = 503
+        b.wait(lambda: states(b)["b"] == "critical")
+        press(b, "Drain a")
+        assert answer(b, "Drain a?") == "web will have only b, which is failing or doubtful."
+        b.wait(lambda: drained(s, "web") == ["a"])
+        assert [record.split()[2] for record in s.query_records(s.name("web"), "SRV")] == [str(bad.port)]
+    finally:
+        good.stop()
+        bad.stop()
+
+
+def test_a_new_silence_names_the_one_that_it_replaces(server, b):
+    s = server()
+    register(s, "my_web", "a")
+    s.call("SILENCE", "my_web", "7d", "the move")
+    show(b, s, "#/my_web")
+    b.wait(lambda: states(b))
+    b.click("#silence")
+    assert re.search(r"replaces the silence by anonymous that lasts until \d+ \w+ [\d:]+: the move$",
+                     answer(b, "Silence my_web?", duration="1h"))
+
+
+def test_a_slow_action_shows_its_progress(server, b):
+    s = server()
+    register(s, "web", "a", "b")
+    show(b, s, "#/web")
+    b.wait(lambda: states(b))
+    with b.slow_link(1000):
+        press(b, "Drain a")
+        b.wait(lambda: "Waiting for the server to drain a…" in b.run("return document.body.innerText"))
+    b.wait(lambda: states(b)["a"] == "draining" and b.texts("#notes p") == [])
+
+
+def test_a_late_question_does_not_open_over_another_service(server, b):
+    s = server()
+    for service in ("shop-prod", "shop-staging"):
+        register(s, service, "app1")
+    show(b, s, "#/shop-prod")
+    b.click("#services [data-name=shop-staging]")
+    b.wait(lambda: b.texts("#service h2") == ["shop-staging"] and states(b))
+    with b.slow_link(1000):
+        b.run("document.querySelector(`[aria-label='Deregister app1']`).click(); history.back()")
+        notice = "Did not deregister app1: you left the view before confirming it."
+        b.wait(lambda: is_dialog_open(b) or b.texts("#notes p") == [notice])
+    assert not is_dialog_open(b) and b.texts("#service h2") == ["shop-prod"]
+    assert len(listed(s, "shop-staging")) == 1

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 
 import pytest
 
@@ -11,7 +12,7 @@ from agent_site import put, served, wait_served
 from http_client import http_request
 from tcp_proxy import TcpProxy
 from waiting import wait_until
-from web_page import MARKS, answer, press, show, without_times
+from web_page import MARKS, TOKENS, answer, press, show, without_times
 
 pytestmark = MARKS
 
@@ -33,10 +34,11 @@ def b(network):
 
 @pytest.fixture
 def named_agent(start_agent, tmp_path):
-    def start(host, name, registry, *services):
+    def start(host, name, registry, *services, options=()):
         put(tmp_path / name, "all.json", list(services))
         with host:
-            return start_agent(None, "--server", registry, "--services", tmp_path / name, through=hosts.named(name))
+            return start_agent(None, "--server", registry, "--services", tmp_path / name, *options,
+                               through=hosts.named(name))
     return start
 
 
@@ -59,7 +61,8 @@ def test_a_host_with_instances_at_two_addresses_has_one_row(network, server, nam
     wait_rows(b, in_service)
 
     press(b, f"Drain {A}")
-    assert answer(b, f"Drain {A}?", reason="<b>fan").endswith("No healthy instance will remain of api, web.")
+    assert answer(b, f"Drain {A}?", reason="<b>fan").splitlines()[1:] == \
+        ["api will have no instance.", "web will have no instance."]
     wait_rows(b, drained)
     assert stored_drains(s) == [A] and served(s, "api") == served(s, "web") == []
 
@@ -81,6 +84,29 @@ def test_a_host_with_instances_at_two_addresses_has_one_row(network, server, nam
     assert stored_drains(s) == []
 
 
+def test_a_narrow_token_sees_that_its_hosts_are_drained(network, server, named_agent, b, tmp_path):
+    for name, text in ("tokens", TOKENS), ("token", "operator-secret"):
+        (tmp_path / name).touch(0o600)
+        (tmp_path / name).write_text(text)
+    registry, token = f"{SERVER}:7400", ["--token-file", tmp_path / "token"]
+    s = server(registry=registry, options={"registry.insecure": "yes", "access.tokens": tmp_path / "tokens",
+                                           "access.anonymous": "read=shop"})
+    network[1].run("ip", "address", "add", f"{SECOND}/32", "dev", "lo")
+    named_agent(network[1], "app1", registry, {"name": "vault"}, {"name": "shop", "address": SECOND}, options=token)
+    named_agent(network[2], "app2", registry, {"name": "vault"}, options=token)
+    show(b, s, "#hosts")
+    wait_rows(b, f"{A} shop Drain")
+    network[2].run(os.environ["ROLLCALL"], "-s", registry, *token, "drain", "--self", "--reason", "secret")
+
+    for selection in ["--self"], ["--host", "app1"]:
+        command = [os.environ["ROLLCALL"], "-s", registry, *token, "drain", *selection]
+        network[1].run(*command, "--reason", "fan")
+        wait_rows(b, f"{A} drained (by operators, TIME): fan shop (maintenance) Undrain")
+        assert not re.search(f"vault|secret|app2|{B}", b.run("return document.body.textContent"))
+        network[1].run(*command, "--off")
+        wait_rows(b, f"{A} shop Drain")
+
+
 def test_hosts_behind_nat_keep_their_own_rows(network, server, named_agent, b):
     s = server()
     with TcpProxy((s.registry_host, s.registry_port), SERVER) as nat:
@@ -89,7 +115,7 @@ def test_hosts_behind_nat_keep_their_own_rows(network, server, named_agent, b):
         show(b, s, "#hosts")
         wait_rows(b, f"{A} app1 cache web Drain", f"{B} app2 cache web Drain")
         press(b, f"Drain {A}")
-        assert "No healthy instance" not in answer(b, f"Drain {A}?", reason="")
+        assert "will have" not in answer(b, f"Drain {A}?", reason="")
         wait_rows(b, f"{A} app1 drained (by anonymous, TIME) cache (maintenance) web (maintenance) Undrain",
                   f"{B} app2 cache web Drain")
         assert served(s, "web") == [B]

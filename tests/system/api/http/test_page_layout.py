@@ -3,10 +3,12 @@
 import pytest
 
 import browser
+from waiting import stays
 from web_page import MARKS, changes, register_checked, show, states
 
 pytestmark = MARKS
 
+ENTER, DOWN = "\ue007", "\ue015"
 LONG_NAMES = [f"payments-reconciliation-worker-for-the-european-market-eu-0{n}" for n in (1, 2)]
 RULE = "traefik.http.routers.shop.rule=Host(`shop.example.com`)&&PathPrefix(`/api/v2/customers/orders/history`)"
 
@@ -88,6 +90,101 @@ def test_a_large_service_shows_its_failures_among_the_first_rows(server, b):
     b.wait(lambda: len(states(b)) == 300 and states(b)["web-399"] == "critical")
 
 
+@pytest.fixture(scope="module")
+def catalog(module_server):
+    s = module_server()
+    s.call("REGISTER", "billing-api", "10.0.1.1", 80, "META", "team", "billing", "META", "env", "prod")
+    s.call("REGISTER", "invoices", "10.0.1.2", 80, "META", "team", "billing", "META", "env", "staging")
+    s.call("REGISTER", "invoices", "10.0.1.3", 80, "META", "team", "shop", "META", "env", "prod")
+    s.call("REGISTER", "aardvark", "10.0.1.4", 80, "TAG", "api")
+    pipe = s.redis().pipeline(transaction=False)
+    for name in "analytics-api", "api", "api-gateway", *(f"web-{n:02}" for n in range(60)):
+        pipe.execute_command("REGISTER", name, "10.0.1.5", 80)
+    for n in range(400):
+        pipe.execute_command("REGISTER", "large", f"10.1.{n // 100}.{n % 100}", 80, "ID", f"large-{n}")
+    pipe.execute_command("REGISTER", "local", "127.100.100.100", 0)
+    pipe.execute()
+    return s
+
+
+def test_an_exact_name_comes_first(catalog, b):
+    show(b, catalog)
+    b.press("/api")
+    b.wait(lambda: len(b.texts("#services span")) == 5)
+    assert b.texts("#services span") == ["api", "api-gateway", "analytics-api", "billing-api", "aardvark"]
+    b.press(ENTER)
+    b.wait(lambda: b.texts("#service h2") == ["api"])
+
+
+def test_enter_works_straight_after_a_paste(catalog, b):
+    show(b, catalog)
+    with b.slow_link(500):
+        b.press("/")
+        b.paste("10.0.1.2")
+        b.press(ENTER)
+        b.wait(lambda: b.texts("#service h2") == ["invoices"] and len(states(b)) == 2)
+
+
+def test_enter_that_ends_a_composition_opens_nothing(catalog, b):
+    show(b, catalog)
+    b.press("/")
+    b.compose("api")
+    b.wait(lambda: "api" in b.texts("#services span") and "web-00" not in b.texts("#services span"))
+    b.press(ENTER)
+    stays(lambda: b.run("return location.hash") == "", 0.5)
+
+
+def test_each_word_of_a_search_must_match_the_same_instance(catalog, b):
+    show(b, catalog)
+    for text, found in (("billing api", ["billing-api"]), ("team=billing env=prod", ["billing-api"]),
+                        ("invoices  env=prod", ["invoices"]), ("invoices 10.0.1.1", [])):
+        search(b, "#find", text)
+        b.wait(lambda: b.texts("#services span") == found and "Searching" not in str(b.texts("#found")), what=text)
+    b.click("[href='#hosts']")
+    search(b, "#find-host", "invoices 10.0.1 shop")
+    b.wait(lambda: b.texts("#host-list code") == ["10.0.1.3"])
+
+
+def test_a_search_by_address_shows_that_instance(catalog, b):
+    show(b, catalog)
+    for text, found in ("10.1.3.99", "large-399"), ("10.1.3.98", "large-398"):  # The service is then open already.
+        search(b, "#find", text + "\n")
+        b.wait(lambda: list(states(b)) == [found], what=text)
+    b.click("h1 a")
+    search(b, "#find", "large\n")
+    b.wait(lambda: len(states(b)) == 300)
+
+
+def test_the_arrow_keys_reach_the_second_hit_in_a_narrow_window(catalog, b):
+    b.resize(800, 800)
+    try:
+        show(b, catalog)
+        b.press("/web-0" + 3 * DOWN + ENTER)
+        b.wait(lambda: b.texts("#service h2"))
+        assert b.texts("#service h2") == ["web-01"]
+    finally:
+        b.resize(*b.size)
+
+
+def test_a_phone_shows_the_whole_response(catalog, b):
+    with b.as_phone():
+        show(b, catalog)
+        b.type("#name", "local.service.local\n")
+        b.wait(lambda: "127.100.100.100" in "".join(b.texts("#answer > pre")))
+        assert b.run("const e = document.querySelector('#answer > pre'); return e.scrollWidth <= e.clientWidth")
+
+
+def test_a_search_starts_at_the_top_of_the_list(catalog, b):
+    with b.as_phone():
+        show(b, catalog)
+        b.run("document.querySelector('#services').scrollTop = 9999")
+        b.wait(lambda: "web-59" in b.texts("#services span"))
+        b.type("#find", "web")
+        b.wait(lambda: b.texts("#found") == ["60 services of 68"])
+        assert b.run("return document.querySelector('#services').scrollTop") == 0
+        assert b.texts("#services span")[0] == "web-00"
+
+
 def unreadable(b):
     """Returns the texts that are cut off, leave their row or the window, or lie under a button."""
     return b.run("""
@@ -117,6 +214,8 @@ def test_long_names_and_tags_can_be_read(server, b, width):
                "META", "rule", RULE, "CHECK", "ttl 1h initial=passing")
         s.call("REPORT", name, name, "WARNING", RULE)
         s.call("SILENCE", name, "1h", RULE[:100])
+        s.call("REGISTER", name, "10.0.0.5", 80, "TAG", name, "REGION", name)
+        s.call("GROUP", name, "TAG", name, "SHARE", 10, "REASON", RULE)
     s.call("SILENCE", "payments-*", "1h")
     b.resize(width, 2400, is_phone=width == 390)
     try:

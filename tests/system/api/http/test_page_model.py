@@ -40,7 +40,7 @@ def b(chromium):
 @pytest.fixture
 def lasting(server):
     """A server that keeps its address and its registry over a restart."""
-    return server(http=f"127.0.0.1:{free_port()}", options={"store.type": "sqlite"})
+    return server(http=f"127.0.0.1:{free_port()}", config="[region eu]\n", options={"store.type": "sqlite"})
 
 
 def headline(b):
@@ -225,6 +225,55 @@ def test_anonymous_rights_remain_after_signing_out(server, b, tokens):
     b.wait(lambda: rows(b) == ["shop\n1/1"] and "vault" not in everything(b))
 
 
+def test_signing_out_takes_the_data_even_if_the_server_is_stopped(guarded, b):
+    guarded.call("DRAIN", "vault", "vault-2")
+    b.wait(lambda: states(b).get("vault-2") == "draining")
+    b.type("#find", "vault")
+    guarded.stop()
+    b.wait(lambda: headline(b) == LOST)
+    b.click("#account button")
+    fields = b.run("return [...document.querySelectorAll('input')].map(e => e.value).join()")
+    assert not re.search("vault|shop|10.0.0", everything(b) + fields)
+    b.wait(lambda: headline(b) == LOST)
+    assert b.run("return sessionStorage.length") == 0
+
+
+def test_a_narrow_token_sees_the_silence_that_covers_its_service(guarded, b):
+    guarded.call("SILENCE", "*", "1h", "the move")
+    b.run("sessionStorage.token = 'shop-secret'")
+    show(b, guarded, "#/shop")
+    b.wait(lambda: re.fullmatch(r"Alerts for \* are silenced for .*: the move", "".join(b.texts("#silences span"))))
+    assert "vault" not in everything(b)
+
+
+def test_a_wider_token_brings_the_question_back(guarded, b):
+    b.run("sessionStorage.token = 'shop-secret'")
+    show(b, guarded, "#hosts")
+    guarded.call("DRAIN", "vault", "vault-2")
+    press(b, "Drain 10.0.0.1")
+    narrow = answer(b, "Drain 10.0.0.1?", reason="fan")
+    assert "vault" not in narrow and narrow.endswith("It may also affect services that your token may not read.")
+    answer(b, "Token", token="operator-secret")
+    b.wait(lambda: "vault will have no instance." in "".join(b.texts("#dialog-text")))
+    assert guarded.call("OVERRIDE") == [] and b.run("return document.querySelector('#dialog input').value") == "fan"
+    answer(b, "Drain 10.0.0.1?", reason="fan")
+    b.wait(lambda: guarded.call("OVERRIDE") and b.run("return sessionStorage.token") == "operator-secret")
+
+
+def test_a_narrow_token_is_told_that_the_data_is_stale(cluster, b, tokens):
+    c = cluster(nodes=1, options={"access.tokens": tokens, "access.anonymous": "write=shop"})
+    c[0].call("REGISTER", "shop", "10.0.0.5", 80, "TTL", 0)
+    show(b, c[0])
+    b.wait(lambda: headline(b) == "All services are healthy")
+    c.etcd.stop()
+    b.wait(lambda: headline(b) == "The data is stale")
+    assert b.run("return document.title") == "The data is stale – rollcall"
+    b.click("#services [data-name=shop]")
+    b.wait(lambda: states(b) and headline(b) == "The data is stale")
+    c.etcd.start()
+    b.wait(lambda: headline(b) == "")
+
+
 # ── changes without an event ──
 
 def test_the_reason_of_a_failure_follows_explain(server, b):
@@ -350,24 +399,26 @@ class Operator:
 
     def __init__(self, s, b, rng):
         self.s, self.b, self.rng = s, b, rng
-        self.service = self.id = self.host = None
+        self.service = self.id = self.host = self.tag = self.region = None
 
     def step(self):
         self.service, self.id = self.rng.choice(["web", "my_db", "mail"]), self.rng.choice("abc")
         self.host = f"10.0.0.{self.rng.randint(1, 3)}"
+        self.tag, self.region = self.rng.choice(["old", "canary"]), self.rng.choice(["eu", "us"])
         known = [i["id"] for i in listed(self.s, self.service)]
         steps = [self.register, self.register, self.expire, self.dismiss, self.drain_host, self.silence, self.navigate,
-                 self.navigate, self.restart]
+                 self.navigate, self.restart, self.share, self.drain_tag, self.drain_region]
         if known:
             self.id = self.rng.choice(known)
             steps += [self.report, self.report, self.report, self.drain, self.deregister]
         step = self.rng.choice(steps)
         step()
-        return f"{step.__name__} {self.service} {self.id} {self.host}"
+        return f"{step.__name__} {self.service} {self.id} {self.host} {self.tag} {self.region}"
 
     def register(self):
         self.id = self.rng.choice("abc")
-        self.s.call("REGISTER", self.service, self.host, 80, "ID", self.id, "TTL", 0, "CHECK", "ttl 1h initial=passing")
+        self.s.call("REGISTER", self.service, self.host, 80, "ID", self.id, "TTL", 0, "CHECK", "ttl 1h initial=passing",
+                    "TAG", self.tag, *self.rng.choice([[], ["REGION", self.region]]))
 
     def report(self):
         status = self.rng.choice(["PASSING", "WARNING", "CRITICAL", "CRITICAL"])
@@ -388,6 +439,18 @@ class Operator:
 
     def drain_host(self):
         self.s.call("HOST", self.host, self.rng.choice(["DRAIN", "OFF"]))
+
+    def share(self):
+        percent = self.rng.choice([0, 10, 50, 100, None])
+        action = ["RESET"] if percent is None else ["SHARE", percent]
+        self.s.call("GROUP", self.service, "TAG", "canary", *action, "FORCE")
+
+    def drain_tag(self):
+        self.s.call("GROUP", self.service, "TAG", self.tag, self.rng.choice(["DRAIN", "OFF"]), "FORCE")
+
+    def drain_region(self):
+        service = self.rng.choice([self.service, "*"])
+        self.s.call("GROUP", service, "REGION", self.region, self.rng.choice(["DRAIN", "OFF"]), "FORCE")
 
     def silence(self):
         self.s.call("SILENCE", self.rng.choice([self.service, "*"]), self.rng.choice(["1h", 0]))
