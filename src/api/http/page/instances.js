@@ -92,7 +92,7 @@ const rank = (i) => (i.reason === "unresolved" || (i.finding && !i.draining) ? 0
 const select = memoize((service, typed, is_unhealthy_only) => {
   const matches = matcher(typed)
   const found = service.instances.filter((i) => (!is_unhealthy_only || rank(i) < RANKS.passing) &&
-    (!typed || matches(`${fold(service.name)}\n${instance_key(i)}\n${fold(region_of(i, service))}\n${i.state}`)))
+    (!typed || matches(`${instance_key(i, service.name)}\n${fold(region_of(i, service))}\n${i.state}`)))
   const groups = service.groups.map((group) => ({group, rows: []}))
   const rows_by_id = new Map(groups.flatMap(({group, rows}) => Object.keys(group.instances).map((id) => [id, rows])))
 

@@ -51,8 +51,8 @@ function follow_connection() {
   is_first_outcome &&= ["connecting", "lost"].includes(model.connection)
 }
 
-const row_places = () => new Map([...document.querySelectorAll("li .action")].filter((button) => button.offsetParent).map((button) => button.closest("li"))
-  .map((row) => [row, row.getBoundingClientRect().top]))
+const row_places = () => new Map([...document.querySelectorAll("li .action")].map((button) => button.closest("li"))
+  .filter((row) => row.offsetParent).map((row) => [row, row.getBoundingClientRect().top]))
 
 let shifts = [] // when the rows have moved, and from where on
 

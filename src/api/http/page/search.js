@@ -14,8 +14,8 @@ export const meta_pairs = (i) => Object.entries(i.meta).map(([key, value]) => `$
 export const description_key = (i) => fold([i.id, i.source, ...i.tags, ...meta_pairs(i),
   ...Object.values(i.region_addresses), ...i.ports.map((p) => `${p.name}:${p.number}`)].join("\n"))
 
-/** @type {(i: Instance) => string} */
-export const instance_key = (i) => fold([...endpoints(i), ...i.resolved ?? [], description_key(i)].join("\n"))
+/** @type {(i: Instance, service: string) => string} */
+export const instance_key = (i, service) => fold([service, ...endpoints(i), ...i.resolved ?? [], description_key(i)].join("\n"))
 
 // Returns a pattern that does not match inside a longer address, or null if `text` is not a whole one.
 /** @type {(text: string) => RegExp | null} */

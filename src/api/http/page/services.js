@@ -65,7 +65,7 @@ function draw_rows() {
   else box.removeAttribute("aria-activedescendant")
 }
 
-const index = memoize((instances) => instances?.map((i) => [fold(i.service), `${fold(i.service)}\n${instance_key(i)}`]) ?? [])
+const index = memoize((instances) => instances?.map((i) => [fold(i.service), instance_key(i, i.service)]) ?? [])
 
 // Returns the folded names of the services with a matching instance.
 const find_by_instance = memoize((instances, typed) => {
