@@ -401,10 +401,19 @@ class Operator:
         self.s, self.b, self.rng = s, b, rng
         self.service = self.id = self.host = self.tag = self.region = None
 
-    def step(self):
+    def choose_targets(self):
         self.service, self.id = self.rng.choice(["web", "my_db", "mail"]), self.rng.choice("abc")
         self.host = f"10.0.0.{self.rng.randint(1, 3)}"
         self.tag, self.region = self.rng.choice(["old", "canary"]), self.rng.choice(["eu", "us"])
+
+    def populate(self):
+        """Gives the shares and the drains something to act on from the start."""
+        for _ in range(8):
+            self.choose_targets()
+            self.register()
+
+    def step(self):
+        self.choose_targets()
         known = [i["id"] for i in listed(self.s, self.service)]
         steps = [self.register, self.register, self.expire, self.dismiss, self.drain_host, self.silence, self.navigate,
                  self.navigate, self.restart, self.share, self.drain_tag, self.drain_region]
@@ -465,6 +474,7 @@ class Operator:
 def test_the_open_page_equals_a_new_one_after_random_changes(lasting, b):
     s, history = lasting, []
     operator = Operator(s, b, random.Random(random.random()))  # outcomes.py has seeded the module.
+    operator.populate()
     with browser.Browser(height=2400) as fresh:
         b.resize(*fresh.size)
         try:
