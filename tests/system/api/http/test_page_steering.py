@@ -116,8 +116,9 @@ def overrides(s):
 
 def groups(b):
     """Returns the title, the share and the instances of each group."""
-    return b.run("""return [...document.querySelectorAll('.group')].map(e => [e.querySelector('h3')?.innerText,
-                    e.querySelector('p b')?.innerText, [...e.querySelectorAll('li')].map(e => e.dataset.id).join('')])""")
+    return b.run("""return [...document.querySelectorAll('.group')].map(e => [
+        e.querySelector('h3')?.innerText, e.querySelector('p b')?.innerText,
+        [...e.querySelectorAll('li')].map(e => e.dataset.id).join('')])""")
 
 
 def bar(b):
