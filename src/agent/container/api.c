@@ -3,7 +3,7 @@
  * The engines differ in how they report a stop and a change of health:
  *
  *            Docker                               Podman
- *   stop     a `kill` event, replayed for 60 s    no event; the state is `stopping`
+ *   stop     a `kill` event, replayed for 60 s    no event; the state is `stopping`, or `running` without Running
  *   health   an event on each change              an event after each probe, before the result is stored
  *   listing  has the health                       lacks it, so a second one asks for the unhealthy containers */
 #include "agent/container/api.h"
@@ -23,6 +23,7 @@
 #define ID_DIGITS_MAX          64
 #define PREFERRED_MINOR        52
 #define FILTERING_MINOR        48 /* Docker 28 drops what other hosts send to an address on a NAT bridge. */
+#define CLOSED_DNS_MINOR       45 /* Docker 26 */
 #define MINOR_MAX              999
 #define SIGNAL_RTMIN           34
 #define SIGNAL_MAX             64
@@ -46,6 +47,13 @@ bool api_id_is_valid(const char *id)
     return id[len] == '\0' && len >= ID_DIGITS_MIN && len <= ID_DIGITS_MAX;
 }
 
+/* The same rule as has_old_docker in setup/resolver/docker_networks.sh. */
+static bool has_debians_dns_fix(const json_t *response)
+{
+    bool is_from_debian_12 = strcmp(object_text(response, "Version"), "20.10.24+dfsg1") == 0;
+    return is_from_debian_12 && strcmp(object_text(response, "BuildTime"), "2026-12-22") >= 0;
+}
+
 bool api_read_version(const json_t *response, struct api_version *out)
 {
     unsigned newest = (unsigned)number_or(after(object_text(response, "ApiVersion"), "1."), MINOR_MAX, 0);
@@ -53,6 +61,7 @@ bool api_read_version(const json_t *response, struct api_version *out)
     const json_t *component = json_array_get(json_object_get(response, "Components"), 0);
     out->minor = MIN(newest, MAX(oldest, (unsigned)PREFERRED_MINOR));
     out->is_podman = after(object_text(component, "Name"), "Podman") != NULL;
+    out->leaks_dns = !out->is_podman && newest < CLOSED_DNS_MINOR && !has_debians_dns_fix(response);
     return out->minor != 0;
 }
 
@@ -202,9 +211,11 @@ struct api_state api_read_state(const json_t *container)
     const json_t *config = json_object_get(container, "Config");
     const char *status = object_text(state, "Status");
     const char *policy = object_text(object_child(container, "HostConfig", "RestartPolicy"), "Name");
+    bool is_called_running = strcmp(status, "running") == 0;
+    bool hides_stop = is_called_running && json_is_false(json_object_get(state, "Running")); /* since Podman 5.6 */
     struct api_state out = {
         .is_paused = strcmp(status, "paused") == 0,
-        .is_stopping = strcmp(status, "stopping") == 0,
+        .is_stopping = strcmp(status, "stopping") == 0 || hides_stop,
         .is_restarting = strcmp(status, "restarting") == 0,
         /* Docker says "dead" if the removal has ended during the inspection, or has failed. */
         .is_removing = strcmp(status, "removing") == 0 || strcmp(status, "dead") == 0,
@@ -217,7 +228,7 @@ struct api_state api_read_state(const json_t *container)
     };
 
     /* State.Running is true while Docker waits to restart a container, and false while Podman stops one. */
-    out.is_running = strcmp(status, "running") == 0 || out.is_paused || out.is_stopping;
+    out.is_running = is_called_running || out.is_paused || out.is_stopping;
     out.is_waiting = strcmp(status, "created") == 0 && out.exit_status == 0;
     if (out.stop_signal == 0)
         out.stop_signal = API_SIGTERM;
@@ -271,8 +282,15 @@ bool api_has_address(const json_t *network)
            inet_pton(AF_INET6, object_text(network, "GlobalIPv6Address"), &bytes) == 1;
 }
 
+bool api_is_swarm_task(const json_t *container)
+{
+    return json_object_get(object_child(container, "Config", "Labels"), "com.docker.swarm.task.id") != NULL;
+}
+
 enum api_reach api_network_reach(const json_t *network, bool is_ipv6, struct api_version version)
 {
+    if (json_is_true(json_object_get(network, "Ingress"))) /* Its name says nothing, because anyone can choose that. */
+        return API_REACH_MESH;
     if (strcmp(object_text(network, "Driver"), "bridge") != 0)
         return API_REACH_ALL;
     if (json_is_true(json_object_get(network, "Internal")))

@@ -105,13 +105,11 @@ static int build_spec(const json_t *container, const struct labels *l, const str
         ports[n_ports++] = (struct port_input){.name = l->ports[i].name, .number = numbers[i]};
     }
 
-    const struct spec_input input = {
+    struct spec_input input = {
         .id = id,
         .stated_id = l->id,
         .address = ep->address,
         .port = port,
-        .weight = l->weight,
-        .renew_timeout = l->renew_timeout,
         .tags = l->tags,
         .n_tags = l->n_tags,
         .ports = ports,
@@ -119,6 +117,12 @@ static int build_spec(const json_t *container, const struct labels *l, const str
         .checks = checks,
         .n_checks = l->n_checks,
     };
+
+    struct meta meta[LABELS_ATTRIBUTES_MAX];
+    struct region_input region_addresses[LABELS_ATTRIBUTES_MAX];
+    const struct attribute_lists lists = {.meta = meta, .region_addresses = region_addresses};
+    for (size_t i = 0; i < l->n_attributes; i++)
+        attribute_add(&input, &lists, l->attributes[i].id, l->attributes[i].key, l->attributes[i].value);
     return spec_new(&input, &spec_default_limits, out, e);
 }
 
@@ -152,6 +156,7 @@ int container_translate(const struct translation_input *in, struct translation *
     int rc = labels_read(in->container, in->inherited, in->uses_compose, &l, warnings, e);
     if (rc == 0 && l.service != NULL)
         rc = translate_labels(in, &l, out, warnings, e);
+    out->is_mistake = l.has_own && (rc != 0 || l.service == NULL);
     labels_fini(&l);
     return rc;
 }

@@ -12,17 +12,29 @@
 #include "base/text/number.h"
 #include "model/spec/spec.h"
 
-#define ONE(KEYWORD, field, syntax, option, placeholder, help, ...)                                                    \
+#define ONE(KEYWORD, field, syntax, option_name, placeholder, help, ...)                                               \
     {.keyword = #KEYWORD,                                                                                              \
      .name = #field,                                                                                                   \
      .usage = syntax,                                                                                                  \
+     .option = option_name,                                                                                            \
      .stored_as = #field,                                                                                              \
      .input = offsetof(struct spec_input, field),                                                                      \
      __VA_ARGS__},
-#define MANY(KEYWORD, field, syntax, option, placeholder, help, ...)                                                   \
-    {.keyword = #KEYWORD, .name = #field, .usage = syntax, .is_repeatable = true, __VA_ARGS__},
+#define MANY(KEYWORD, field, syntax, option_name, placeholder, help, ...)                                              \
+    {.keyword = #KEYWORD, .name = #field, .usage = syntax, .option = option_name, .is_repeatable = true, __VA_ARGS__},
 
 const struct attribute attribute_table[N_REGISTER_OPTIONS] = {ALL_OPTIONS(ONE, MANY)};
+
+const char *attribute_in_seconds(const struct attribute *a, const char *text, char buffer[DURATION_TEXT_MAX])
+{
+    uint64_t ms;
+    if (!a->is_duration || number_is_digits(text))
+        return text;
+    if (duration_parse(text, &ms) != 0 || ms > a->max * UINT64_C(1000))
+        return text;
+    snprintf(buffer, DURATION_TEXT_MAX, "%u", (unsigned)((ms + 999) / 1000));
+    return buffer;
+}
 
 const struct spec_extra *spec_extra(const struct instance_spec *d)
 {

@@ -1,6 +1,7 @@
 """The agent registers the containers of a fake engine. `make check-agent` repeats the essentials with real engines."""
 
 import contextlib
+import json
 import os
 import random
 import re
@@ -66,6 +67,19 @@ def test_life_of_a_container(host):
     first.exit()
     host.wait_state(first)
     assert not host.log_lines("level=warn") and not host.log_lines("level=error")
+
+
+@pytest.mark.parametrize("flavor", ["podman", "podman-5"])
+def test_a_slow_stop_by_podman_is_a_drain(host):
+    serving, closing, broken = (host.engine.run(name, WEB) for name in ("serving", "closing", "broken"))
+    host.start_agent()
+    host.wait_served(serving, closing, broken)
+    serving.begin_stop()
+    closing.begin_stop()
+    closing.close_port()
+    broken.close_port()
+    for container, state in (serving, "draining"), (closing, "draining"), (broken, "critical"):
+        host.wait_state(container, state)
 
 
 # The signals that the engine sends, the status of the container and of its process, and whether that is a crash.
@@ -566,6 +580,33 @@ def test_a_label_sets_the_renew_timeout(host):
     host.start_agent()
     host.wait_served(*timeouts)
     assert {container: host.listed(container)[0]["renew_timeout"] for container in timeouts} == timeouts
+
+
+def test_labels_set_the_attributes_of_other_interfaces(host):
+    labels = {"priority": "1", "region": "EU", "meta.commit": '"4f2a9c1"', "meta.a.b": "", "addr.office": "203.0.113.7"}
+    active = host.engine.run("active", WEB)
+    standby = host.engine.run("standby", {**WEB, **{f"rollcall.{key}": value for key, value in labels.items()}})
+    host.start_agent()
+    host.wait_served(active, standby)
+    assert host.server.query_records(host.server.name("web"), "A") == [active.address]
+    instance, = (i for i in json.loads(host.server.cli("ls", "web", "--json").stdout) if i["priority"] == 1)
+    assert (instance["region"], instance["region_addresses"]) == ("eu", {"office": "203.0.113.7"})
+    assert instance["meta"] == {"commit": "4f2a9c1", "a.b": ""}
+    assert not host.log_lines("level=warn")
+
+
+def test_labels_cannot_pose_as_another_registrar(host):
+    names = ("author", "node", "bound", "client", "own-address", "source", "holder", "host-name", "host-address",
+             "stated-id", "keeper", "ttl")
+    posers = [host.engine.run(name, {**WEB, f"rollcall.{name}": "admin"}) for name in names]
+    invalid = {"meta.consul-id": "db", "meta.etcd-key": "/db", "meta.rollcall-port-check": "off", "priority": "high"}
+    for key, value in invalid.items():
+        host.engine.run(key, {**WEB, f"rollcall.{key}": value})
+    host.start_agent()
+    host.wait_served(*posers)
+    host.agent.wait_log("event=container_rejected", len(invalid))
+    for name in names:
+        assert host.log_lines(f"unknown label rollcall.{name} is ignored")
 
 
 def test_bad_labels_are_reported_once_and_harm_no_other_container(host):

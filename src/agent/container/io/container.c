@@ -23,6 +23,7 @@
 #include "base/text/cstr.h"
 #include "base/text/typed.h"
 #include "base/xalloc.h"
+#include "control/health/io/port_check.h"
 
 #define INSPECTIONS_MAX       8 /* at a time, so that a few locked containers do not delay the others */
 #define SERVERS_MAX           4096
@@ -66,8 +67,17 @@ static void set_skip_reason(struct container *c, const char *reason)
 {
     if (reason == NULL || !c->has_labels)
         reason = "";
-    c->table->has_news |= strcmp(c->skip_reason, reason) != 0;
+    if (strcmp(c->skip_reason, reason) == 0)
+        return;
+    c->table->has_news = true;
+    c->has_invalid_label = false;
     CSTR_COPY(c->skip_reason, reason);
+}
+
+static void set_invalid_label(struct container *c, const char *reason)
+{
+    set_skip_reason(c, reason);
+    c->has_invalid_label = c->skip_reason[0] != '\0';
 }
 
 /* Returns the last of the lines, without its ending, or NULL. */
@@ -90,7 +100,7 @@ static void report(struct container *c, const char *warnings, const char *error)
         return;
     c->problems_hash = hash;
     for (const char *at = warnings; *at != '\0'; at += strspn(at, "\n")) {
-        char line[ERR_TEXT_MAX];
+        char line[CONTAINER_MESSAGE_SIZE];
         size_t len = strcspn(at, "\n");
         CSTR_COPY_N(line, at, len);
         log_event(LOG_LEVEL_WARN, "container_warning", "container", c->name, "reason", line, NULL);
@@ -181,7 +191,7 @@ static void put(struct container *c, struct lifecycle_verdict verdict, const cha
     if (source_put(c->table->source, c->id, &instance, 1, &e) != 0) {
         report(c, "", e.text);
         end_run(c);
-        set_skip_reason(c, e.text);
+        set_invalid_label(c, e.text);
     } else if (!c->is_put) {
         set_skip_reason(c, NULL);
         warn_of_conflicts(c);
@@ -443,6 +453,17 @@ static void set_exit_record(struct container *c, json_t *record)
     c->exit_record = record;
 }
 
+/* Rejects a translation whose metadata has a value that the port check does not know. */
+static int verify_port_check(struct translation *t, struct err *e)
+{
+    int rc = port_check_verify_option(spec_meta(t->spec, PORT_CHECK_KEY), e);
+    if (rc != 0) {
+        spec_unref(t->spec);
+        *t = (struct translation){.is_mistake = true};
+    }
+    return rc;
+}
+
 /* Replaces c->translation, and reports the problems. */
 static void translate(struct container *c, const struct inspection *i)
 {
@@ -459,7 +480,8 @@ static void translate(struct container *c, const struct inspection *i)
                   .is_host_unknown = t->own_networks != NULL && !t->options.has_address,
                   .is_address_chosen = !t->options.has_address,
                   .networks = t->own_networks,
-                  .routable = i->routable},
+                  .reach = i->reach,
+                  .is_routable_only = t->options.routable_only},
     };
 
     struct buf warnings = {0};
@@ -467,9 +489,15 @@ static void translate(struct container *c, const struct inspection *i)
     spec_unref(c->translation.spec);
     int rc = c->state.is_running ? container_translate(&in, &c->translation, &warnings, &e)
                                  : container_translate_exited(&in, &c->translation, &warnings, &e);
+    if (c->translation.spec != NULL)
+        rc = verify_port_check(&c->translation, &e);
+
     report(c, buf_cstr(&warnings), rc != 0 ? e.text : NULL);
-    if (c->translation.spec == NULL) /* The warning that decides comes last. */
-        set_skip_reason(c, rc != 0 ? e.text : cut_last_line(&warnings));
+    const char *reason = rc != 0 ? e.text : cut_last_line(&warnings); /* The warning that decides comes last. */
+    if (c->translation.is_mistake)
+        set_invalid_label(c, reason);
+    else if (c->translation.spec == NULL)
+        set_skip_reason(c, reason);
     buf_fini(&warnings);
 }
 
@@ -598,14 +626,15 @@ static void start_inspection(struct container *c)
     struct container_table *t = c->table;
     c->is_stale = false;
     c->has_exited = false;
-    if (t->options.routable_only && t->routable == NULL)
-        t->routable = xcheck(json_object());
+    if (t->reach == NULL)
+        t->reach = xcheck(json_object());
     c->inspection = (struct inspection){
         .engine = c->engine,
         .uses_compose = t->options.compose,
         .images = !t->options.image_labels && c->inherited == NULL ? &t->images : NULL,
         .may_have_crashed = c->is_unseen,
-        .routable = json_incref(t->routable),
+        .is_routable_only = t->options.routable_only,
+        .reach = json_incref(t->reach),
         .fallback = json_incref(c->exit_record),
         .done = on_inspected,
     };

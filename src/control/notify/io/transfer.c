@@ -109,14 +109,25 @@ static const char *reason_of(const struct transfer *t, CURLcode code)
     return curl_easy_strerror(code);
 }
 
+/* Returns true if the receiver has been offered the message's content, which may therefore have caused a failure. */
+static bool has_offered_content(const struct transfer *t)
+{
+    if (t->delivery->notifier->config->type == CONFIG_NOTIFY_MAIL)
+        return t->smtp.step > SMTP_NOBODY;
+    long request_bytes = 0;
+    (void)curl_easy_getinfo(t->easy, CURLINFO_REQUEST_SIZE, &request_bytes);
+    return request_bytes > 0;
+}
+
 /* Ends the delivery as failed, with the reason and a suggested fix. The result is ERR_BADARG (permanent) for an SMTP
- * 5xx rejection of the recipients or the message, unless the server only asks for a login, and otherwise ERR_IO. */
+ * 5xx rejection of the message, unless the server only asks for a login, and otherwise ERR_IO. */
 static void end_failed(struct transfer *t, CURLcode code)
 {
     char host[CONFIG_HOST_MAX + 1];
     host_of(t->delivery->notifier->config, host);
-    bool is_about_mail = t->smtp.step > SMTP_NOBODY || (t->smtp.step == SMTP_NOBODY && t->delivery->deferred == 0);
-    bool is_permanent = is_about_mail && t->error_reply[0] == '5' && !needs_login(t);
+    /* A receiver that is only slow may have the message, and could not recognise a part of it as a duplicate. */
+    t->delivery->is_unexplained = has_offered_content(t) && code != CURLE_OPERATION_TIMEDOUT;
+    bool is_permanent = t->smtp.step > SMTP_NOBODY && t->error_reply[0] == '5' && !needs_login(t);
     int result = is_permanent ? ERR_BADARG : ERR_IO;
     if (t->smtp.step == SMTP_NOBODY)
         delivery_end(t->delivery, result, remedy_of(t, code), "%s %s %s", host,
@@ -144,6 +155,14 @@ static bool rejects_content(long status)
     return status == 400 || status == 413 || status == 415 || status == 422;
 }
 
+/* Returns true if the HTTP status names a cause other than the message. Filters and overtaxed receivers give all kinds
+ * of others, such as 403 and 500. */
+static bool excuses_content(long status)
+{
+    bool is_redirect = status >= 300 && status < 400;
+    return is_redirect || status == 401 || status == 404 || status == 429 || status == 503;
+}
+
 /* Returns a suggested fix for an HTTP error status, or "". */
 static const char *remedy_of_status(long status)
 {
@@ -158,22 +177,19 @@ static const char *remedy_of_status(long status)
     return "";
 }
 
-/* Ends a webhook delivery whose status is 2xx. It has succeeded unless the body is a robot's refusal. */
-static void end_accepted(struct transfer *t, const char *host)
+/* Ends a webhook delivery whose status is 2xx. It has succeeded unless robot_refusal has returned an error. */
+static void end_accepted(struct delivery *d, const char *host, int refusal, const struct err *words)
 {
-    const struct config_notify *c = t->delivery->notifier->config;
-    struct err words;
-    int rc = robot_refusal(c, buf_cstr(&t->response), &words);
     const char *remedy = "check that format names the right robot, that its keyword is rollcall, "
                          "and that secret_file has its signing secret";
-    if (rc == 0)
-        delivery_end(t->delivery, 0, "", "%s", host);
+    if (refusal == 0)
+        delivery_end(d, 0, "", "%s", host);
     else
-        delivery_end(t->delivery, rc, rc == ERR_BADARG ? remedy : "", "%s: %s", host, words.text);
+        delivery_end(d, refusal, refusal == ERR_BADARG ? remedy : "", "%s: %s", host, words->text);
 }
 
-/* Ends a webhook delivery according to the HTTP status: ERR_BADARG (permanent) if the content was rejected, and ERR_IO
- * for other errors. Also records the delay that a Retry-After header asks for. */
+/* Ends a webhook delivery according to the HTTP status and a robot's reply: ERR_BADARG (permanent) if the content was
+ * rejected, and ERR_IO for other errors. Also records the delay that a Retry-After header asks for. */
 static void end_webhook(struct transfer *t)
 {
     struct delivery *d = t->delivery;
@@ -186,10 +202,17 @@ static void end_webhook(struct transfer *t)
     host_of(d->notifier->config, host);
     long status = 0;
     curl_easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
-    if (status >= 200 && status < 300) {
-        end_accepted(t, host);
+    struct err words;
+    int refusal = robot_refusal(d->notifier->config, buf_cstr(&t->response), &words);
+    if (refusal == ERR_LIMIT) { /* Feishu also says so with status 400. */
+        delivery_end(d, ERR_IO, "", "%s: %s", host, words.text);
         return;
     }
+    if (status >= 200 && status < 300) {
+        end_accepted(d, host, refusal, &words);
+        return;
+    }
+    d->is_unexplained = !excuses_content(status) && d->retry_after_s == 0;
     int result = rejects_content(status) ? ERR_BADARG : ERR_IO;
     const char *colon = t->error_reply[0] != '\0' ? ": " : "";
     delivery_end(d, result, remedy_of_status(status), "%s: HTTP %ld%s%s", host, status, colon, t->error_reply);
