@@ -14,8 +14,8 @@ export const meta_pairs = (i) => Object.entries(i.meta).map(([key, value]) => `$
 export const description_key = (i) => fold([i.id, i.source, ...i.tags, ...meta_pairs(i),
   ...Object.values(i.region_addresses), ...i.ports.map((p) => `${p.name}:${p.number}`)].join("\n"))
 
-/** @type {(i: Instance) => string} */
-export const instance_key = (i) => fold([...endpoints(i), ...i.resolved ?? [], description_key(i)].join("\n"))
+/** @type {(i: Instance, service: string) => string} */
+export const instance_key = (i, service) => fold([service, ...endpoints(i), ...i.resolved ?? [], description_key(i)].join("\n"))
 
 // Returns a pattern that does not match inside a longer address, or null if `text` is not a whole one.
 /** @type {(text: string) => RegExp | null} */
@@ -30,12 +30,13 @@ function address_pattern(text) {
   }
 }
 
-// The resulting function takes a folded text.
+// The resulting function takes a folded text, which must have each of the words.
 /** @type {(typed: string) => (key: string) => boolean} */
 export function matcher(typed) {
-  const text = fold(typed.trim())
-  const pattern = address_pattern(text)
-  return (key) => (pattern ? pattern.test(key) : key.includes(text))
+  /** @type {string[]} */
+  const texts = fold(typed).trim().split(/\s+/)
+  const words = texts.map((text) => ({text, pattern: address_pattern(text)}))
+  return (key) => words.every(({text, pattern}) => (pattern ? pattern.test(key) : key.includes(text)))
 }
 
 // Returns the folded labels of a DNS name or URL that precede a domain, which the user may still be typing.
