@@ -220,7 +220,7 @@ bool notify_evaluate(struct notify *n, const struct loop_time *t)
 static void close_window(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     bool has_muted = false;
-    bool has_new = false;
+    bool has_new = false, has_untried = false;
     to->window_end_ms = NEVER_MS;
     to->has_closed_window = true;
 
@@ -234,6 +234,7 @@ static void close_window(struct notify *n, struct notify_receiver *to, const str
         } else if (notify_is_muted(to, alert)) {
             has_muted = true;
         } else {
+            has_untried |= (alert->due & to->bit) == 0;
             alert->due |= to->bit;
             has_new = true;
         }
@@ -245,6 +246,8 @@ static void close_window(struct notify *n, struct notify_receiver *to, const str
         to->has_due = true;
         notify_save_soon(to);
     }
+    if (has_untried && to->shortening.is_awaiting_news) /* A robot must still have its pause. */
+        to->retry_ms = MIN(to->retry_ms, t->mono_ms + ROBOT_PAUSE_MS);
 }
 
 /* ── sending ── */

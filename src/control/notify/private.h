@@ -40,12 +40,15 @@ struct notifier_values {
 
 /* How far a message that keeps failing has been shortened (shortening.c). All zero stands for the full message. */
 struct shortening {
-    bool omits_details;   /* omit check output and metadata */
-    size_t max_alerts;    /* the most alerts to list, or 0 for the usual number */
-    size_t n_listed;      /* alerts that the latest attempt has listed */
-    size_t n_unsuspected; /* alerts that were waiting at that time, and had never failed on their own */
-    uint32_t n_failures;  /* failed attempts for which the message may be to blame */
-    uint32_t n_rounds;    /* times that even the shortest form has failed */
+    bool omits_details;    /* omit check output and metadata */
+    size_t max_alerts;     /* the most alerts to list, or 0 for the usual number */
+    size_t n_listed;       /* alerts that the latest attempt has listed */
+    size_t n_unsuspected;  /* alerts that were waiting at that time, and had never failed on their own */
+    uint32_t n_failures;   /* failed attempts for which the message may be to blame */
+    uint32_t n_rounds;     /* times that even the shortest form has failed */
+    uint64_t newest;       /* the highest alert.change among the alerts that were waiting at the latest attempt */
+    uint64_t tried;        /* the same at the end of the latest round, or 0 */
+    bool is_awaiting_news; /* The receiver works but has rejected that round, so a new alert need not wait. */
 };
 
 /* Scheduling state of one notifier. Times are monotonic. */

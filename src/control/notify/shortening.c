@@ -4,6 +4,8 @@
  * one alert without details. The long wait lies between the rounds, so a receiver that was only down gets the full
  * message when it returns. That matters because the failure of a program does not tell which of the two has happened.
  *
+ * Alerts that are newer than the last failed round are tried apart from the others, so that they pass those at once.
+ *
  * The alerts that a shortened message leaves out stay due, and follow in the next one. It never goes without an alert:
  * a program that forwards each event would report success for that, even while its destination is down. */
 #include <stdlib.h>
@@ -40,6 +42,7 @@ static bool shorten(struct shortening *s, bool is_rejected)
 bool shortening_advance(struct shortening *s, const struct notify_outcome *o)
 {
     bool is_rejected = o->code == ERR_BADARG;
+    s->is_awaiting_news = false;
     if (!is_rejected && !o->is_unexplained)
         return false;
     s->n_failures++;
@@ -47,13 +50,18 @@ bool shortening_advance(struct shortening *s, const struct notify_outcome *o)
         return false;
     if (shorten(s, is_rejected))
         return true;
-    *s = (struct shortening){.n_failures = s->n_failures, .n_rounds = s->n_rounds + 1};
+    *s = (struct shortening){.n_failures = s->n_failures,
+                             .n_rounds = s->n_rounds + 1,
+                             .tried = MAX(s->newest, s->tried),
+                             .is_awaiting_news = is_rejected && o->retry_after_s == 0};
     return false;
 }
 
-static bool is_suspect(const struct notify_receiver *to, const struct alert *alert)
+static bool is_suspect(const struct shortening *s, const struct notify_receiver *to, const struct alert *alert)
 {
-    return (alert->suspected & to->bit) != 0;
+    bool has_newer_ones = s->newest > s->tried;
+    bool is_from_failed_round = alert->change <= s->tried;
+    return (alert->suspected & to->bit) != 0 || (has_newer_ones && is_from_failed_round);
 }
 
 /* Keeps at most s->max_alerts for the list, and behind them those beyond `room`, which the full message would only have
@@ -68,7 +76,7 @@ static size_t postpone_alerts(struct shortening *s, const struct notify_receiver
     size_t first = has_only_suspects ? s->n_rounds % n_alerts : 0;
     for (size_t i = 0; i < n_alerts && n_kept < s->max_alerts; i++) {
         size_t at = (first + i) % n_alerts;
-        if (has_only_suspects || !is_suspect(to, alerts[at])) {
+        if (has_only_suspects || !is_suspect(s, to, alerts[at])) {
             kept[n_kept++] = alerts[at];
             alerts[at] = NULL;
         }
@@ -94,8 +102,12 @@ size_t shortening_apply(struct shortening *s, const struct notify_receiver *to, 
         return n_alerts;
     }
 
+    s->newest = s->tried;
     for (size_t i = 0; i < n_alerts; i++)
-        if (!is_suspect(to, alerts[i]))
+        if ((alerts[i]->suspected & to->bit) == 0)
+            s->newest = MAX(s->newest, alerts[i]->change);
+    for (size_t i = 0; i < n_alerts; i++)
+        if (!is_suspect(s, to, alerts[i]))
             s->n_unsuspected++;
     if (s->max_alerts != 0)
         n_alerts = postpone_alerts(s, to, alerts, n_alerts, room);

@@ -130,6 +130,30 @@ static void alerts_that_are_never_taken_hold_up_no_others(void **state)
     assert_int_equal(got.n_with_reason, 4 + 3);
 }
 
+static void assert_later_alerts_pass_many_banned_ones(const char *rejection, uint64_t delay_ms)
+{
+    start(OPS, rejection, has_banned_name);
+    fail_services("banned", 40);
+    notify_advance(&f, 20 * MINUTE);
+    const char *const names[] = {"late", "later", "last"};
+    for (unsigned n = 0; n < 3; n++) {
+        fail_services(names[n], 1);
+        notify_advance(&f, delay_ms);
+        assert_int_equal(got.n_listed, n + 1);
+        notify_advance(&f, 20 * MINUTE);
+    }
+}
+
+static void a_new_alert_passes_rejected_ones_at_once(void **state)
+{
+    assert_later_alerts_pass_many_banned_ones("spam", MINUTE);
+}
+
+static void a_new_alert_passes_those_that_a_program_fails_on_in_the_next_retry(void **state)
+{
+    assert_later_alerts_pass_many_banned_ones(NULL, 6 * MINUTE);
+}
+
 static void an_alert_that_failed_only_in_an_outage_passes_a_banned_one(void **state)
 {
     start(OPS, NULL, has_banned_name);
@@ -172,6 +196,8 @@ int main(void)
         cmocka_unit_test_teardown(alertmanager_gets_each_alert_and_each_reminder, finish),
         cmocka_unit_test_teardown(a_long_reminder_counts_what_it_cannot_list, finish),
         cmocka_unit_test_teardown(alerts_that_are_never_taken_hold_up_no_others, finish),
+        cmocka_unit_test_teardown(a_new_alert_passes_rejected_ones_at_once, finish),
+        cmocka_unit_test_teardown(a_new_alert_passes_those_that_a_program_fails_on_in_the_next_retry, finish),
         cmocka_unit_test_teardown(an_alert_that_failed_only_in_an_outage_passes_a_banned_one, finish),
         cmocka_unit_test_teardown(a_program_that_has_failed_for_an_hour_gets_the_full_message, finish),
         cmocka_unit_test_teardown(a_receiver_that_has_rejected_all_for_an_hour_gets_the_full_message, finish),
