@@ -201,14 +201,6 @@ static int read_record(struct zone_parser *parser, const char *text)
 
 static int read_file(struct zone_parser *parser, const char *name, const char *text, size_t len);
 
-static bool is_blank(const char *text, size_t len)
-{
-    for (size_t i = 0; i < len; i++)
-        if (memchr(" \t\r\n", text[i], 4) == NULL)
-            return false;
-    return true;
-}
-
 /* Appends the path with its NUL, the length and the text. A file that does not exist has a NULL `text`. */
 static void note_file(struct buf *files, const char *path, const char *text, size_t len)
 {
@@ -356,7 +348,7 @@ static int read_file(struct zone_parser *parser, const char *name, const char *t
 
     if (parser->records.n > n_records_before)
         buf_append(&parser->filled_files, name, strlen(name) + 1);
-    else if (is_blank(text, len))
+    else if (saved_is_blank(text, len))
         buf_append(&parser->blank_files, name, strlen(name) + 1);
     return rc;
 }

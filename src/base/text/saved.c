@@ -14,6 +14,14 @@ size_t saved_mark_len(const void *text, size_t len)
     return n;
 }
 
+bool saved_is_blank(const char *text, size_t len)
+{
+    for (size_t i = saved_mark_len(text, len); i < len; i++)
+        if (memchr(" \t\r\n", text[i], 4) == NULL)
+            return false;
+    return true;
+}
+
 size_t saved_normalize(char *text, size_t len)
 {
     size_t mark_len = saved_mark_len(text, len);

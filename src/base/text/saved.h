@@ -14,6 +14,9 @@
 /* Returns the length of the byte order marks that begin the text. Some tools add one to a file that has one. */
 size_t saved_mark_len(const void *text, size_t len);
 
+/* Returns whether the text has only those marks and white space. */
+bool saved_is_blank(const char *text, size_t len);
+
 /* Removes the mark, and makes each CR an LF if there is no LF. A comment would otherwise hide the rest of such a file.
  * Returns the new length. */
 size_t saved_normalize(char *text, size_t len);

@@ -153,14 +153,16 @@ static bool is_in_same_cgroup(pid_t pid)
     return strcmp(ours, theirs) == 0;
 }
 
-/* Returns the reason why process `pid` cannot replace this one, or NULL if it can. */
-static const char *refusal_reason(const struct server *s, pid_t pid)
+/* Returns the reason why process `pid` cannot replace this one, or NULL if it can. It may be in `e`. */
+static const char *refusal_reason(const struct server *s, pid_t pid, struct err *e)
 {
     if (s->main_pid == 1 || pid == 0)
         return "cannot replace PID 1 of a container, because the container would stop; replace the container";
     if (sd_notify_socket() != NULL && !is_in_same_cgroup(pid))
         return "the server is managed by systemd; use `sudo systemctl reload rollcalld`, "
                "which also upgrades to a new binary";
+    if (zones_verify_files(s->inputs->names, e) != 0) /* Only this process knows that the file has had records. */
+        return e->text;
     return NULL;
 }
 
@@ -377,7 +379,8 @@ static void on_connect(struct ev_loop *loop, struct ev_io *io, int events)
         return;
     ev_io_stop(loop, io); /* Allow only one upgrade at a time. */
 
-    const char *reason = refusal_reason(s, u->pid);
+    struct err e;
+    const char *reason = refusal_reason(s, u->pid, &e);
     if (reason != NULL) {
         refuse(s, reason);
         return;

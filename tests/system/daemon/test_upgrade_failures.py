@@ -149,6 +149,18 @@ def test_invalid_configuration_aborts_the_upgrade(server, args, text):
     assert_serving(s, {"a"}, 0)
 
 
+def test_an_emptied_zone_file_aborts_the_upgrade(server):
+    s = server(files={"zone": "www A 192.0.2.1\n"}, options={"dns.zone_file": "{directory}/zone"}, **addresses())
+    s.write("zone", "\n")
+    with pytest.raises(ServerError, match="the zone file is empty"):
+        s.replace()
+    assert s.query_records(s.name("www")) == ["192.0.2.1"]
+    for text in "; no records\n", "":
+        s.write("zone", text)
+        s.replace()
+        assert s.query_records(s.name("www")) == []
+
+
 def test_replace_without_a_running_server_fails(server):
     s = server(**addresses())
     with pytest.raises(ServerError, match="there is no server on .* to replace; start without --replace"):

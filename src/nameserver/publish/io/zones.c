@@ -140,7 +140,23 @@ static int load_all(const struct config *c, struct zones *n, struct err *e)
 }
 
 /* A failed template or a full disk leaves an empty file, which is seldom meant to delete all its records. */
-static int refuse_emptied_files(const struct zones *current, const struct zones *next, struct err *e)
+static int refuse_emptied_file(const char *path, struct err *e)
+{
+    return err_in_file(e, ERR_BLOCKED, path, 0,
+                       "%.150s: the zone file is empty; to delete all its records, leave a comment in it", path);
+}
+
+int zones_verify_files(const struct zones *n, struct err *e)
+{
+    for (size_t i = 0; i < n->n_domains; i++) {
+        const char *path = n->zones[i] != NULL ? zone_file_find_emptied(n->zones[i]) : NULL;
+        if (path != NULL)
+            return refuse_emptied_file(path, e);
+    }
+    return 0;
+}
+
+static int compare_with_current(const struct zones *current, const struct zones *next, struct err *e)
 {
     for (size_t i = 0; i < current->n_domains; i++) {
         for (size_t k = 0; k < next->n_domains; k++) {
@@ -148,9 +164,7 @@ static int refuse_emptied_files(const struct zones *current, const struct zones 
                 continue;
             const char *path = zone_find_emptied_file(current->zones[i], next->zones[k]);
             if (path != NULL)
-                return err_in_file(e, ERR_BLOCKED, path, 0,
-                                   "%.150s: the zone file is empty; to delete all its records, leave a comment in it",
-                                   path);
+                return refuse_emptied_file(path, e);
         }
     }
     return 0;
@@ -193,7 +207,7 @@ int zones_load(const struct config *c, struct zones *current, struct zones **out
     n->refs++;
     int rc = n != current ? load_all(c, n, e) : 0;
     if (rc == 0 && current != NULL && n != current)
-        rc = refuse_emptied_files(current, n, e);
+        rc = compare_with_current(current, n, e);
     for (size_t i = 0; i < n->n_domains; i++)
         log_warnings(n->zones[i], c->dns.zone_files[i]);
     if (rc == 0)

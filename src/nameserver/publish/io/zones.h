@@ -22,6 +22,8 @@ struct zones {
  * On failure, `e` has the first error as "FILE:LINE: ...". Returns ERR_BLOCKED if a file that has records in `current`
  * has become empty. */
 int zones_load(const struct config *c, struct zones *current, struct zones **out, struct err *e) MUST_CHECK;
+/* Returns that ERR_BLOCKED without a load, for another process that is about to replace this one. */
+int zones_verify_files(const struct zones *n, struct err *e) MUST_CHECK;
 void zones_unref(struct zones *n); /* Accepts NULL. */
 
 #endif
