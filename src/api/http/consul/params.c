@@ -152,7 +152,8 @@ bool consul_keep_if_matching(struct http_call *call, struct json *j, const struc
     if (!cstr_is_empty(text)) {
         bool may_have_regex = strstr(text, "matches") != NULL;
         size_t cost_per_byte = may_have_regex ? REGEX_COST : PARSE_COST;
-        call->filter_cost += (j->out->len - mark->len) * cost_per_byte;
+        size_t n_bytes = j->out->len - mark->len + strlen(text); /* The filter is parsed for each element. */
+        call->filter_cost += n_bytes * cost_per_byte;
     }
     return http_filter_apply(text, call->route->selectors, j, mark);
 }

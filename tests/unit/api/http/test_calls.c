@@ -434,7 +434,7 @@ static void long_list_is_sliced_once_and_shared(void **state)
         f.n_chunks = 0;
         assert_int_equal(http_fetch(&f, "GET /v1/health/service/web?filter=Service.Port==1999", ""), 200);
         assert_contains(&f, "\"Port\":1999");
-        assert_true(n == 0 ? f.n_chunks > 40 : f.n_chunks == 0);
+        assert_true(n == 0 ? f.n_chunks > 20 : f.n_chunks == 0);
     }
     assert_int_equal(http_fetch(&f, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":1999}"), 200);
     assert_int_equal(http_fetch(&f, "GET /v1/health/service/web?filter=Service.Port==1999", ""), 200);
