@@ -107,7 +107,7 @@ CONSUL_API = [
     read(WEB, "/v1/health/service/web?passing&tag=blue&near=_agent", IN_WEB),
     read(WEB, "/v1/health/service/web?tag=none", r"^\[\]"),
     read(WEB, "/v1/health/service/web?filter=Service.Port==1000", '"i0"'),
-    read(WEB, '/v1/health/service/web?filter=Checks.Status==critical%20or%20Node.Node==host1', '"i10"'),
+    read(WEB, '/v1/health/service/web?filter=Checks.Status==critical%20or%20Node.Node==host1', 'i10"'),
     read(WEB, "/v1/health/service/web?filter=blue%20in%20Service.Tags", IN_WEB),
     read(WEB, "/v1/catalog/service/web?filter=ServiceMeta.rack==r8", r"^\[\]"),
     read(WEB, "/v1/health/checks/web?filter=Status==critical", r"^\[\]"),

@@ -1,4 +1,5 @@
-/* A backup succeeds, and an empty server that restores it has what the original had. */
+/* A backup succeeds, and an empty server that restores it has what the original had. The instances of service files
+ * need --deregistered. */
 #include <stdio.h>
 #include <string.h>
 
@@ -77,6 +78,11 @@ void backup_check(struct server *from, struct server *to)
     must(client_run(to, (const char *const[]){"restore", path, NULL}) == CLI_OK);
 
     const struct registry *r = from->registry;
+    for (const struct service *s = registry_each(r, NULL); s != NULL; s = registry_each(r, s))
+        LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+            must(is_left_out(i) || (registry_file(r, i) != NULL) == !registry_find(to->registry, s->name, i->spec->id));
+
+    must(client_run(to, (const char *const[]){"restore", "--deregistered", path, NULL}) == CLI_OK);
     for (const struct service *s = registry_each(r, NULL); s != NULL; s = registry_each(r, s))
         compare_instances(s, to->registry);
     must(count_settings(r, SETTING_OVERRIDE) == count_settings(to->registry, SETTING_OVERRIDE));
