@@ -173,6 +173,7 @@ int container_translate_exited(const struct translation_input *in, struct transl
         l.n_checks = 0;
         rc = build_spec(in->container, &l, &host, NULL, &out->spec, e);
     }
+    out->is_mistake = l.has_own && (rc != 0 || l.service == NULL);
     labels_fini(&l);
     return rc;
 }

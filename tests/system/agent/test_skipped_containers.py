@@ -215,6 +215,22 @@ def test_a_bad_label_is_reported_like_an_invalid_file(host, labels):
     wait_until(lambda: not has_invalid_file(host))
 
 
+def test_a_bad_label_counts_from_the_start_until_the_last_exit(host):
+    host.start_agent()
+    host.catch_up()
+    bad = host.engine.run("bad", {**WEB, "rollcall.weight": "x"}, starts=False)
+    wait_skipped(host, "bad")
+    assert not has_invalid_file(host), "it may never be started"
+    bad.start()
+    wait_until(lambda: has_invalid_file(host))
+
+    bad.exit("restarting", 1)
+    host.catch_up()
+    assert lasts(lambda: has_invalid_file(host), 1)
+    bad.exit()
+    wait_until(lambda: not has_invalid_file(host))
+
+
 def test_a_deliberate_skip_is_not_reported_as_invalid(host):
     compose = {"com.docker.compose.service": "job", "com.docker.compose.oneoff": "False"}
     host.engine.run("bridged", WEB)

@@ -63,21 +63,19 @@ void container_note_labels(struct container *c, json_t *labels)
     typed_unwrap(c->service_label);
 }
 
-static void set_skip_reason(struct container *c, const char *reason)
+static void set_skip(struct container *c, const char *reason, bool is_invalid_label)
 {
     if (reason == NULL || !c->has_labels)
         reason = "";
-    if (strcmp(c->skip_reason, reason) == 0)
-        return;
-    c->table->has_news = true;
-    c->has_invalid_label = false;
+    is_invalid_label &= reason[0] != '\0';
+    c->table->has_news |= strcmp(c->skip_reason, reason) != 0 || c->has_invalid_label != is_invalid_label;
+    c->has_invalid_label = is_invalid_label;
     CSTR_COPY(c->skip_reason, reason);
 }
 
-static void set_invalid_label(struct container *c, const char *reason)
+static void set_skip_reason(struct container *c, const char *reason)
 {
-    set_skip_reason(c, reason);
-    c->has_invalid_label = c->skip_reason[0] != '\0';
+    set_skip(c, reason, false);
 }
 
 /* Returns the last of the lines, without its ending, or NULL. */
@@ -191,7 +189,7 @@ static void put(struct container *c, struct lifecycle_verdict verdict, const cha
     if (source_put(c->table->source, c->id, &instance, 1, &e) != 0) {
         report(c, "", e.text);
         end_run(c);
-        set_invalid_label(c, e.text);
+        set_skip(c, e.text, true);
     } else if (!c->is_put) {
         set_skip_reason(c, NULL);
         warn_of_conflicts(c);
@@ -494,10 +492,9 @@ static void translate(struct container *c, const struct inspection *i)
 
     report(c, buf_cstr(&warnings), rc != 0 ? e.text : NULL);
     const char *reason = rc != 0 ? e.text : cut_last_line(&warnings); /* The warning that decides comes last. */
-    if (c->translation.is_mistake)
-        set_invalid_label(c, reason);
-    else if (c->translation.spec == NULL)
-        set_skip_reason(c, reason);
+    bool is_meant_to_run = c->state.is_running || c->state.is_restarting;
+    if (c->translation.spec == NULL)
+        set_skip(c, reason, c->translation.is_mistake && is_meant_to_run);
     buf_fini(&warnings);
 }
 
@@ -560,7 +557,9 @@ static bool apply(struct container *c, const struct inspection *i)
         end_run(c);
     else
         end_exited_run(c);
-    set_skip_reason(c, NULL);
+    bool will_fail_again = c->state.is_restarting && c->has_invalid_label; /* Its crashes raise no alert either. */
+    if (!will_fail_again)
+        set_skip_reason(c, NULL);
     c->is_unseen = false;
     settle(c);
     return c->state.is_restarting; /* A container that keeps crashing then reports its labels only once. */
