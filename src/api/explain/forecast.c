@@ -1,13 +1,14 @@
 #include "api/explain/forecast.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/buf.h"
 #include "base/minmax.h"
 #include "base/xalloc.h"
 #include "model/registry/served.h"
 
-#define ROLES_MAX 16 /* Each costs some passes over the service. */
+#define TAGS_MAX  16 /* Each costs some passes over the service. */
 #define NAMED_MAX 3  /* instances in a sentence */
 
 struct instance_array {
@@ -130,30 +131,44 @@ static void write_name(struct writer *w, const struct division *d, const char *t
 
 /* ── the names of a service ── */
 
-/* The tags that checks have given. */
-struct roles {
-    const char *tags[ROLES_MAX];
+struct tag_set {
+    const char *items[TAGS_MAX];
     size_t n;
 };
 
-static void add_role(struct roles *roles, const char *tag)
+static void add_tag(struct tag_set *tags, const char *tag)
 {
-    for (size_t k = 0; k < roles->n; k++)
-        if (label_equal(roles->tags[k], tag))
+    for (size_t k = 0; k < tags->n; k++)
+        if (label_equal(tags->items[k], tag))
             return;
-    if (roles->n < ROLES_MAX)
-        roles->tags[roles->n++] = tag;
+    if (tags->n < TAGS_MAX)
+        tags->items[tags->n++] = tag;
 }
 
-static struct roles roles_of(struct instance_array all)
+/* A tag with symbols, such as key=value, is metadata. The drained tag is meant to become empty. */
+static bool is_worth_a_forecast(const char *tag, const char *drained_tag)
 {
-    struct roles roles = {.n = 0};
+    bool is_host_name = tag_is_name(tag) && strpbrk(tag, TAG_SYMBOLS) == NULL;
+    bool is_drained = drained_tag != NULL && label_equal(tag, drained_tag);
+    return is_host_name && !is_drained;
+}
+
+/* The tags from checks come first, so that the limit never hides a role such as primary. */
+static struct tag_set tags_of(struct instance_array all, const char *drained_tag)
+{
+    struct tag_set tags = {.n = 0};
     for (size_t k = 0; k < all.n; k++) {
         const struct instance_spec *spec = all.items[k]->spec;
         for (size_t at = spec_n_registered_tags(spec); at < spec->n_tags; at++)
-            add_role(&roles, spec->more->tags[at]);
+            add_tag(&tags, spec->more->tags[at]);
     }
-    return roles;
+    for (size_t k = 0; k < all.n && tags.n < TAGS_MAX; k++) {
+        const struct instance_spec *spec = all.items[k]->spec;
+        for (size_t at = 0; at < spec_n_registered_tags(spec); at++)
+            if (is_worth_a_forecast(spec->more->tags[at], drained_tag))
+                add_tag(&tags, spec->more->tags[at]);
+    }
+    return tags;
 }
 
 void forecast_write(struct writer *w, const struct service *s, struct drain_selection drain)
@@ -167,9 +182,9 @@ void forecast_write(struct writer *w, const struct service *s, struct drain_sele
     }
 
     write_name(w, &d, NULL);
-    const struct roles roles = roles_of(d.taken);
-    for (size_t k = 0; k < roles.n; k++)
-        write_name(w, &d, roles.tags[k]);
+    const struct tag_set tags = tags_of(d.taken, drain.tag);
+    for (size_t k = 0; k < tags.n; k++)
+        write_name(w, &d, tags.items[k]);
     free(d.taken.items);
     free(d.left.items);
 }

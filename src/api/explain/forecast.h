@@ -9,10 +9,11 @@
 struct drain_selection {
     bool (*takes)(const void *arg, const struct instance *i);
     const void *arg;
+    const char *tag; /* if the drain is that of a tag, or else NULL */
 };
 
-/* Writes a map into an open array for each name that would lose an instance: the service's own, and those of the tags
- * that checks have given. A role such as primary has no substitute, whereas a drained version is meant to be empty. */
+/* Writes a map into an open array for each name that would lose an instance: the service's own, and those of its
+ * first tags. */
 void forecast_write(struct writer *w, const struct service *s, struct drain_selection drain);
 
 #endif

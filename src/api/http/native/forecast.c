@@ -33,8 +33,10 @@ static void open_names(struct http_call *call, struct json *j)
 
 static void write_service(struct http_call *call, struct json *j, struct service *s)
 {
+    const struct planned_drain *drain = call->state;
+    const char *tag = drain->target.target == OVERRIDE_TAG ? drain->target.group : NULL;
     struct writer w = writer_json(j);
-    forecast_write(&w, s, (struct drain_selection){.takes = takes, .arg = call->state});
+    forecast_write(&w, s, (struct drain_selection){.takes = takes, .arg = drain, .tag = tag});
 }
 
 static void close_names(struct http_call *call, struct json *j)

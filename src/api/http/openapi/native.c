@@ -140,7 +140,7 @@ const struct api_type api_native_types[] = {
         {"share_ppm", "integer", "The millionths that the group gets from the clients outside all regions."})},
     {"Forecast", .members = API_MEMBERS(
         {"complete", "boolean", "False if the drain may also take instances that the token may not read."},
-        {"names", "array of NameForecast", "The services and the tags of checks that would lose an instance."})},
+        {"names", "array of NameForecast", "The names of services and of tags that would lose an instance."})},
     {"NameForecast", "What a name would have after a drain.", .members = API_MEMBERS(
         {"name", "string", "SERVICE or TAG.SERVICE."},
         {"served", "integer", "The number of instances, with the standbys."},

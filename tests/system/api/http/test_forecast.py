@@ -52,12 +52,13 @@ def test_a_forecast_comes_true(server, on_empty):
                    (f"service={service}&tag=new", f"tags/{service}/new?force=yes&"),
                    (f"service={service}&region=us", f"regions/us?service={service}&force=yes&")]
 
-    before = {service: set(srv_records(s, service)) for service in services}
+    names = [tag + service for service in services for tag in ("", "old.", "new.")]
+    before = {name: set(srv_records(s, name)) for name in names}
     for query, write in drains:
         foreseen = {name["name"]: name["served"] for name in get(s, f"forecast?{query}")["names"]}
         assert http_request(s, "PUT", f"/v1/{write}drain=yes")[0] == 200
-        after = {service: set(srv_records(s, service)) for service in services}
-        assert foreseen == {service: len(ids) for service, ids in after.items() if ids != before[service]}, query
+        after = {name: set(srv_records(s, name)) for name in names if not ("tag=new" in query and "new." in name)}
+        assert foreseen == {name: len(ids) for name, ids in after.items() if ids != before[name]}, query
         assert http_request(s, "PUT", f"/v1/{write}drain=no")[0] == 200
 
 
@@ -83,11 +84,20 @@ def test_a_forecast_names_the_failing_instances_that_take_over(server):
 def test_a_forecast_covers_the_tag_of_a_check(server):
     s = server()
     for one in "ab":
-        s.call("REGISTER", "db", "10.0.0.1", 0, "ID", one, "TAG", one + "1", "CHECK", "ttl 1h tag=primary")
+        s.call("REGISTER", "db", "10.0.0.1", 0, "ID", one, "TAG", f"host={one}", "CHECK", "ttl 1h tag=primary")
     s.call("REPORT", "db", "a", "PASSING")
     s.call("REPORT", "db", "b", "CRITICAL")
     assert texts(s, "service=db&id=a") == ["db will have 1 healthy instance.", "primary.db will have no instance."]
     assert texts(s, "service=db&id=b") == ["db will have 1 healthy instance."]
+
+
+def test_a_forecast_covers_a_registered_tag_unless_that_is_drained(server):
+    s = server()
+    s.call("REGISTER", "db", "10.0.0.1", 0, "ID", "a", "TAG", "primary", "TAG", "-y")
+    s.call("REGISTER", "db", "10.0.0.2", 0, "ID", "b", "TAG", "replica")
+    for query in "service=db&id=a", "host=10.0.0.1":
+        assert texts(s, query) == ["db will have 1 healthy instance.", "primary.db will have no instance."]
+    assert texts(s, "service=db&tag=Primary") == ["db will have 1 healthy instance."]
 
 
 def test_a_forecast_needs_exactly_one_valid_selection(server):
