@@ -159,13 +159,15 @@ def give_token(server, host):
     """Runs the guide's commands, each on its host."""
     blocks = [text for text, _ in steps("docs/programs.md")]
     create = next(text for text in blocks if text.startswith("sudo rollcall token create"))
-    copy = next(text for text in blocks if text.startswith("ssh app1 sudo install"))
     if not server.path("/run/user_service.token").exists():
         server.run(f"cd /run; {create.removeprefix('sudo ')}")
     token = server.path("/run/user_service.token").read_text()
     assert token.endswith("\n")
     host.run("useradd --system --no-log-init --gid users users")
-    host.run(copy.removeprefix("ssh app1 sudo ").partition("<")[0], token)
+    for text in blocks:
+        if text.startswith("ssh app1 sudo "):
+            host.run(text.removeprefix("ssh app1 sudo ").partition("<")[0], token)
+    assert host.path("/etc/user_service.token").read_text() == token
 
 
 def kill(server):
