@@ -17,7 +17,7 @@ size_t saved_mark_len(const void *text, size_t len)
 bool saved_is_blank(const char *text, size_t len)
 {
     for (size_t i = saved_mark_len(text, len); i < len; i++)
-        if (memchr(" \t\r\n", text[i], 4) == NULL)
+        if (text[i] == '\0' || strchr(" \t\r\n", text[i]) == NULL)
             return false;
     return true;
 }

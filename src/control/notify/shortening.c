@@ -73,7 +73,7 @@ static size_t postpone_alerts(struct shortening *s, const struct notify_receiver
     struct alert **kept = xcalloc(n_alerts, sizeof(*kept));
     size_t n_kept = 0;
     bool has_only_suspects = s->n_unsuspected == 0;
-    size_t first = has_only_suspects ? s->n_rounds % n_alerts : 0;
+    size_t first = has_only_suspects ? s->n_rounds : 0;
     for (size_t i = 0; i < n_alerts && n_kept < s->max_alerts; i++) {
         size_t at = (first + i) % n_alerts;
         if (has_only_suspects || !is_suspect(s, to, alerts[at])) {

@@ -10,7 +10,7 @@
 
 #include "tests/unit/control/notify/notify_fixture.h"
 
-#define MINUTE       60000
+#define MINUTE       UINT64_C(60000)
 #define OPS          "[notify ops]\ntype = syslog\nevents = service_down\n"
 #define ALERTMANAGER "[notify ops]\ntype = webhook\nformat = alertmanager\nurl = http://a/\nevents = service_down\n"
 
