@@ -110,12 +110,13 @@ def test_watch_remembers_little_of_each_instance(huge):
 
 
 def test_a_backup_makes_the_server_scan_its_descriptors_once(server):
-    """The scan tells the server's user from the server's own probes, and costs a system call for each client."""
+    """The scan tells the server's user from the server's own probes. It begins by reading the size of the table."""
     s = server()
     register(s, [(f"s{n}", "only", address(n)) for n in range(50)])
     libc = ctypes.CDLL(None)
     with open(libc.inotify_init1(os.O_NONBLOCK), "rb", buffering=0) as events:
-        assert libc.inotify_add_watch(events.fileno(), f"/proc/{s.pid}/fd".encode(), IN_OPEN | IN_CLOSE_NOWRITE) >= 0
+        status = f"/proc/{s.pid}/status".encode()
+        assert libc.inotify_add_watch(events.fileno(), status, IN_OPEN | IN_CLOSE_NOWRITE) >= 0
         s.cli("backup", s.path("backup.json"))
         n_scans = len(events.read(65536) or b"") // (2 * INOTIFY_EVENT_BYTES)
     assert n_scans == 1

@@ -117,7 +117,9 @@ def assert_has_ports_and_hosts(s, samples):
     assert s.query_records(s.name("all", "idle")) == ["10.0.8.1"]
     hosts = json.loads(rollcall(s, samples, "hosts", "--json").stdout)
     assert ("app3", "2.1.0") in [(host["name"], host["version"]) for host in hosts]
-    assert is_before(samples, "2.2") or "a file is invalid" in rollcall(s, samples, "hosts").stdout
+    has_skipped_containers = not is_before(samples, "4.0")
+    problem = "a file or a label is invalid" if has_skipped_containers else "a file is invalid"
+    assert is_before(samples, "2.2") or problem in rollcall(s, samples, "hosts").stdout
 
 
 def assert_has_details_of_hosts(s, samples):
