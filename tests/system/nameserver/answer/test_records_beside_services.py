@@ -15,6 +15,7 @@ TXT = '"replicaSet=rs0"'
 NAMES = ["db", "primary.db", "m1.db", "all.db", "peers.db", "all.primary.db"]
 SRV_NAMES = ["_db._tcp", "_db._primary", "_mongodb._tcp.db"]
 ZONE = "".join(f"{name} TXT {TXT}\n" for name in NAMES + SRV_NAMES)
+NO_RECORDS = "; A reload refuses a blank file.\n"
 SRV = "0 1 27017 m1.db.service.local."
 
 
@@ -68,12 +69,12 @@ def test_service_comes_and_goes_beside_txt_records(server, on_empty):
 def test_reloads_add_and_remove_the_records(server):
     s = server(**with_zone(""))
     register(s)
-    for text in ZONE, "", "db A 192.0.2.1\n" + ZONE, ZONE:
+    for text in ZONE, NO_RECORDS, "db A 192.0.2.1\n" + ZONE, ZONE:
         load(s, text)
         if "192.0.2.1" in text:
             assert resolve(s, "db") == ["192.0.2.1"] and resolve(s, "db", "TXT") == [TXT]
         else:
-            assert_served(s, txt=text != "")
+            assert_served(s, txt=text != NO_RECORDS)
 
 
 def test_each_node_serves_the_instances_with_its_own_zone_file(cluster):
@@ -128,7 +129,7 @@ def test_hiding_record_hides_both_families_and_doctor_warns(server, record):
     assert "service db" in warning and "remove" in warning
     with pytest.raises(redis.ResponseError, match="conflicts with a static name"):
         s.call("REGISTER", "db", "10.0.0.2", 27017)
-    load(s, "")
+    load(s, NO_RECORDS)
     assert hidden_warnings(s) == [] and resolve(s, "db") == ["10.0.0.1"]
 
 
