@@ -393,6 +393,7 @@ def test_the_server_watches_the_files_that_it_reads(server, files, tmp_path):
 
         s = server(config="[service default]\ncheck = ttl 1h\n",
                    options={"registry.services_dir": files, "server.state_dir": tmp_path, "server.sandbox": "strict"})
+        wait_served(s, "web", A)  # Otherwise the first probe could find B's port closed just before it opens.
         sometimes(leaves_in_time)
         assert [checks(s, name) for name in ("remote", "off", "idle", "typo", "default")] == [
             [], [], ["agent:port"], ["agent:port"], ["ttl 1h"]]
