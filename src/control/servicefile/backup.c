@@ -72,7 +72,9 @@ static bool has_object_per_line(const char *first, const char *text_end, bool ne
             return false;
         bool has_comma = newline[-1] == ',';
         bool is_last = newline + 1 == end;
-        if (newline[has_comma ? -2 : -1] != '}' || (needs_commas && has_comma == is_last))
+        bool ends_object = newline[has_comma ? -2 : -1] == '}';
+        bool has_valid_separator = is_last ? !has_comma : has_comma;
+        if (!ends_object || (needs_commas && !has_valid_separator))
             return false;
         line = newline + 1;
     }
