@@ -15,13 +15,17 @@ struct served_name pub_served_name(const struct member_list *list, const struct 
     return served_name_from(&tally, s);
 }
 
-struct member_selection pub_served_members(const struct member_list *list, const struct service *s)
+struct member_selection pub_selection_of(struct served_name name)
 {
-    const struct served_name name = pub_served_name(list, s);
     if (name.is_fallback)
         return (struct member_selection){.states = MEMBER_ANY_STATE & ~MEMBER_WITHDRAWN};
     uint8_t up_to_worst = (uint8_t)((2U << name.choice.worst) - 1);
     return (struct member_selection){.states = up_to_worst, .min_priority = name.choice.min_priority};
+}
+
+struct member_selection pub_served_members(const struct member_list *list, const struct service *s)
+{
+    return pub_selection_of(pub_served_name(list, s));
 }
 
 /* Returns the types of the address records that the instance's default addresses yield. */

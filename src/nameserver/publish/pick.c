@@ -14,135 +14,136 @@
 #include "nameserver/answer/db/rotation.h"
 #include "nameserver/answer/db/wrr.h"
 
+#define BATCH_MAX 256
+
 /* The filters of one PICK request, and totals over the matching instances. */
 struct candidates {
     const struct service *service;
-    struct pub_name *name;       /* The requested tag's name, or otherwise the service's name. */
-    const struct instance *only; /* The instance requested by id, or NULL to consider all instances. */
-    const char *port;            /* Normalised name of the requested port, or NULL for the main port. */
-    struct served_name rules;
-    const struct regions *regions;
-    uint8_t region;               /* Region to pick from, or 0 for all regions. */
+    struct pub_name *name;        /* The requested tag's name, or otherwise the service's name. */
+    const struct instance *only;  /* The instance requested by id, or NULL to consider all instances. */
+    const char *port;             /* Normalised name of the requested port, or NULL for the main port. */
     char port_label[TAG_MAX + 1]; /* The storage of `port`. */
-    /* The results of `collect`. */
+    /* The results of `choose`. */
     uint32_t n_registered; /* Instances with the requested ID and port, served or not. */
-    uint16_t priority;     /* The lowest priority value of the candidates. The rest describes those that have it. */
+    struct served_name rules;
+    struct member_filter filter; /* Its region is the one to pick from, or 0 for all regions. */
+    bool ignores_weights;        /* All members of the name have the same one. */
+    /* The results of `collect`. */
+    uint16_t priority; /* The lowest priority value of the candidates. The rest describes those that have it. */
     uint32_t n;
     uint64_t sum, divisor; /* The sum and the greatest common divisor of their weights. */
-    bool are_weights_equal;
-    uint16_t weight; /* That of the first one. */
 };
 
-/* Returns true if the instance has the requested ID and named port, as far as the request has them. */
-static bool matches_request(const struct candidates *c, const struct instance *i)
+static bool has_port(const struct candidates *c, const struct instance *i)
 {
-    if (c->only != NULL && c->only != i)
-        return false;
     return c->port == NULL || spec_any_port(i->spec, c->port) != NULL;
 }
 
-/* Returns true if the instance is in c->region or has no region, or if c->region is 0, which means all regions. */
-static bool is_in_region(const struct candidates *c, const struct instance *i)
+static void tally_instance(struct candidates *c, struct name_tally *tally, const struct instance *i)
 {
-    if (c->region == 0)
-        return true;
-    uint8_t region = regions_of_spec(c->regions, i->spec);
-    return region == 0 || region == c->region;
+    if (!has_port(c, i))
+        return;
+    c->n_registered++;
+    name_count(tally, i->spec, instance_finding(i), 1);
+    if (instance_grade(i) == GRADE_UP)
+        tally->up_priority = MIN(tally->up_priority, instance_priority(i));
+}
+
+/* Decides which of the instances that match the request are served. A tag and a port together have no DNS name, and so
+ * no list with a tally. */
+static void choose(struct candidates *c)
+{
+    const struct member_list *list = pub_latest_list(c->name);
+    struct name_tally tally = {.up_priority = UINT16_MAX};
+    if (c->only != NULL) {
+        tally_instance(c, &tally, c->only);
+    } else if (c->port != NULL) {
+        struct member_cursor at = {.list = list};
+        for (const struct instance *i; (i = member_next_instance(&at)) != NULL;)
+            tally_instance(c, &tally, i);
+    } else if (list != NULL) {
+        tally = member_list_tally(list);
+        c->n_registered = list->n;
+    }
+    c->rules = served_name_from(&tally, c->service);
+    c->filter.members = pub_selection_of(c->rules);
+    c->ignores_weights = list != NULL && list->n > 0 && member_list_has_equal_weights(list);
 }
 
 static bool is_candidate(const struct candidates *c, const struct instance *i)
 {
-    bool is_eligible = served_rules[instance_reason(i, c->rules)].is_in_name;
-    return is_eligible && matches_request(c, i) && is_in_region(c, i);
+    return has_port(c, i) && served_rules[instance_reason(i, c->rules)].is_in_name;
 }
 
-/* Adds a candidate to the totals, which start again at a lower priority value and ignore a higher one. */
-static void add_candidate(struct candidates *c, uint16_t weight, uint16_t priority)
+/* Stores the next members that are candidates, apart from their priority. Returns their number, or 0 at the end. It
+ * reads only the list unless it must, because a large service's instances are not in the CPU's cache. */
+static size_t next_batch(const struct candidates *c, struct member_cursor *at, const struct member *out[BATCH_MAX])
 {
-    if (c->n == 0 || priority < c->priority) {
-        c->n = 0;
-        c->sum = 0;
-        c->divisor = 0;
-        c->priority = priority;
-        c->weight = weight;
-        c->are_weights_equal = true;
+    bool must_inspect = c->port != NULL || c->rules.is_fallback; /* A fallback would select unresolved instances. */
+    for (;;) {
+        size_t n = member_collect(at, c->filter, out, BATCH_MAX);
+        if (n == 0 || !must_inspect)
+            return n;
+        size_t n_kept = 0;
+        for (size_t k = 0; k < n; k++)
+            if (is_candidate(c, out[k]->instance))
+                out[n_kept++] = out[k];
+        if (n_kept > 0)
+            return n_kept;
     }
-    if (priority > c->priority)
-        return;
-    c->n++;
-    c->sum += weight;
-    c->divisor = wrr_gcd(weight, c->divisor);
-    c->are_weights_equal &= weight == c->weight;
 }
 
-/* Returns a cursor for next(). */
-static struct member_cursor begin(const struct candidates *c)
+static uint16_t weight_of(const struct candidates *c, const struct member *m)
 {
-    return (struct member_cursor){.list = pub_latest_list(c->name)};
+    return c->ignores_weights ? 1 : member_weight(m);
 }
 
-/* Advances the cursor and returns the next instance, or NULL at the end. If c->only is set, that is the only
- * instance. */
-static const struct instance *next(const struct candidates *c, struct member_cursor *at)
-{
-    if (c->only == NULL)
-        return member_next_instance(at);
-    if (at->slot > 0)
-        return NULL;
-    at->slot++;
-    return c->only;
-}
-
-/* Returns the choice among the instances that match the request. A tag and a port together have no DNS name. */
-static struct name_choice choose(const struct candidates *c)
-{
-    struct name_tally tally = {.up_priority = UINT16_MAX};
-    struct member_cursor at = begin(c);
-    for (const struct instance *i = next(c, &at); i != NULL; i = next(c, &at)) {
-        if (!matches_request(c, i))
-            continue;
-        name_count(&tally, i->spec, instance_finding(i), 1);
-        if (instance_grade(i) == GRADE_UP)
-            tally.up_priority = MIN(tally.up_priority, instance_priority(i));
-    }
-    return name_choose(&tally);
-}
-
-/* Counts the instances that match the request, and recomputes the number and the weights of the candidates that have
- * the lowest priority value. The results are stored in `c`. */
+/* Computes the number and the weights of the candidates that have the lowest priority value, which a list has first. */
 static void collect(struct candidates *c)
 {
-    struct member_cursor at = begin(c);
+    struct member_cursor at = {.list = pub_latest_list(c->name)};
+    const struct member *batch[BATCH_MAX];
     c->n = 0;
-    c->n_registered = 0;
-    for (const struct instance *i = next(c, &at); i != NULL; i = next(c, &at)) {
-        c->n_registered += matches_request(c, i);
-        if (is_candidate(c, i))
-            add_candidate(c, instance_weight(i), instance_priority(i));
+    c->sum = c->divisor = 0;
+    for (size_t n; (n = next_batch(c, &at, batch)) > 0;) {
+        if (c->n == 0)
+            c->priority = batch[0]->priority;
+        bool has_standbys = batch[n - 1]->priority > c->priority;
+        while (n > 0 && batch[n - 1]->priority > c->priority)
+            n--;
+
+        c->n += (uint32_t)n;
+        for (size_t k = 0; k < n; k++) {
+            uint16_t weight = weight_of(c, batch[k]);
+            c->sum += weight;
+            if (c->divisor != 1)
+                c->divisor = wrr_gcd(weight, c->divisor);
+        }
+        if (has_standbys)
+            return;
     }
 }
 
 /* Chooses a region for the client by the spillover plan, and recounts the candidates with only those of that region. If
- * that leaves none or changes nothing, or if there is no plan or the client has no region, c->region ends as 0 and the
- * candidates of all regions count. */
+ * that leaves none or changes nothing, or if there is no plan or the client has no region, the candidates of all
+ * regions count. */
 static void collect_regional(struct publisher *p, struct candidates *c, const struct pick_request *rq)
 {
     const struct member_list *list = name_list(&c->name->shared);
     if (list == NULL || list->plan == NULL)
         return;
     const struct member_plan *plan = list->plan;
+    bool is_renumbered = c->name->draft != NULL && plan->regions != p->regions; /* by a reload, until the next flush */
     uint8_t client = pub_region_of_client(plan->regions, rq->client, rq->client_len);
-    if (client == 0)
+    if (client == 0 || is_renumbered)
         return;
+
     const struct candidates all = *c;
-    c->regions = plan->regions;
-    c->region = spillover_pick(plan->shares, plan->regions->n, client, &p->rng);
+    c->filter.region = spillover_pick(plan->shares, plan->regions->n, client, &p->rng);
     collect(c);
     bool is_unchanged = c->n == all.n && c->priority == all.priority;
-    if (c->n == 0 || is_unchanged) {
-        c->region = 0;
-        collect(c);
-    }
+    if (c->n == 0 || is_unchanged)
+        *c = all;
 }
 
 /* Chooses a slot by the service's order policy. Each candidate has weight / divisor slots. Returns a slot number below
@@ -151,7 +152,7 @@ static uint64_t pick_slot(struct publisher *p, const struct candidates *c)
 {
     uint64_t slots = c->sum / c->divisor;
     enum answer_order order = service_answer_order(c->service);
-    if (order == ORDER_ROTATE && c->region != 0)
+    if (order == ORDER_ROTATE && c->filter.region != 0)
         order = ORDER_RANDOM; /* All regions share one counter, so rotation within a region would be skewed. */
     switch (order) {
     case ORDER_RANDOM:
@@ -162,7 +163,7 @@ static uint64_t pick_slot(struct publisher *p, const struct candidates *c)
         break;
     }
     uint64_t k = rotation_distance(c->name->pick++, rotation_round(slots));
-    if (c->are_weights_equal)
+    if (slots == c->n) /* The weights are equal. */
         return k % slots;
     return (k % slots) * wrr_step(slots) % slots;
 }
@@ -170,16 +171,33 @@ static uint64_t pick_slot(struct publisher *p, const struct candidates *c)
 /* Returns the candidate that has a slot. The slots are numbered in list order. */
 static const struct instance *instance_at(const struct candidates *c, uint64_t slot)
 {
-    struct member_cursor at = begin(c);
-    for (const struct instance *i = next(c, &at); i != NULL; i = next(c, &at)) {
-        if (!is_candidate(c, i) || instance_priority(i) != c->priority)
-            continue;
-        uint64_t width = instance_weight(i) / c->divisor;
-        if (slot < width)
-            return i;
-        slot -= width;
+    struct member_cursor at = {.list = pub_latest_list(c->name)};
+    const struct member *batch[BATCH_MAX];
+    uint64_t distance = slot * c->divisor;
+    for (size_t n; (n = next_batch(c, &at, batch)) > 0;) {
+        for (size_t k = 0; k < n; k++) {
+            if (distance < weight_of(c, batch[k]))
+                return batch[k]->instance;
+            distance -= weight_of(c, batch[k]);
+        }
     }
     return NULL;
+}
+
+/* Returns the instance whose turn it is, or NULL if there is no candidate. */
+static const struct instance *pick_instance(struct publisher *p, struct candidates *c, const struct pick_request *rq)
+{
+    choose(c);
+    if (c->n_registered == 0)
+        return NULL;
+    if (c->only != NULL)
+        return is_candidate(c, c->only) ? c->only : NULL;
+
+    collect(c);
+    if (c->n == 0)
+        return NULL;
+    collect_regional(p, c, rq);
+    return instance_at(c, pick_slot(p, c));
 }
 
 /* Chooses one of an alias's addresses at random, preferably IPv4. Any other host name has its first address chosen. */
@@ -242,19 +260,10 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
         return err_set(e, ERR_NOTFOUND, "service \"%s\" has crashed this server; see `rollcall alerts`", rq->service);
 
     struct candidates c = {.service = s};
-    if (!set_filters(p, rq, &c))
+    const struct instance *i = set_filters(p, rq, &c) ? pick_instance(p, &c, rq) : NULL;
+    if (i == NULL)
         return no_candidates(&c, rq, e);
-    c.rules.choice = choose(&c);
-    collect(&c);
-    c.rules.is_fallback = service_falls_back(s, c.n);
-    if (c.rules.is_fallback)
-        collect(&c);
-    if (c.n == 0)
-        return no_candidates(&c, rq, e);
-    if (c.only == NULL)
-        collect_regional(p, &c, rq);
 
-    const struct instance *i = instance_at(&c, pick_slot(p, &c));
     out->instance = i;
     out->address = regions_address(p->regions, i->spec, pub_region_of_client(p->regions, rq->client, rq->client_len));
     out->resolved_index = pick_resolved(p, i);

@@ -195,6 +195,7 @@ void pub_stated_retarget(struct publisher *p, const struct snapshot *snap, const
 
 /* membership.c: returns the members that the responses of one of the service's names include. */
 struct member_selection pub_served_members(const struct member_list *list, const struct service *s);
+struct member_selection pub_selection_of(struct served_name name); /* The same, from the result of pub_served_name. */
 /* Returns what instance_reason needs to know about the members of that name. `list` may be NULL. */
 struct served_name pub_served_name(const struct member_list *list, const struct service *s);
 

@@ -102,6 +102,18 @@ def test_an_import_of_an_export_needs_no_more_memory_than_a_restore(server):
     assert peak_kb("import", s.path("export.json")) < 1.2 * peak_kb("restore", s.path("backup.json"))
 
 
+def test_a_pick_does_not_read_each_instance(server, counter):
+    counter.start(server)
+    call_all(counter.client, [("REGISTER", "web", "127.0.0.1", 0, "ID", f"i{i}") for i in range(1000)])
+    counter.client.call("DRAIN", "web", "i7")
+
+    def cost(*command):
+        counter.client.call(*command)
+        return counter.of_server(lambda: counter.client.call(*command))
+
+    assert cost("PICK", "web") < 0.1 * cost("RESOLVE", "web")
+
+
 def token_file(directory, n):
     path = directory / "tokens"
     path.write_text("".join(f"t{i} secret-{i} admin\n" for i in range(n)))
