@@ -194,7 +194,7 @@ class Rollcall(Subject):
 
     def report_hosts(self):
         self.reported_at = time.monotonic()
-        self.pipeline(f"HOSTINFO h{host} host{host} {address(host)} 4.0.0 fresh" for host in range(self.hosts))
+        self.pipeline(f"HOSTINFO h{host:07} host{host} {address(host)} 4.0.0 fresh" for host in range(self.hosts))
 
     def keep_alive(self):
         super().keep_alive()
