@@ -138,6 +138,22 @@ const char *buf_cstr(struct buf *b)
     return (const char *)b->data;
 }
 
+void buf_put_utf8(struct buf *b, const char *s)
+{
+    size_t len = strlen(s), n_copied = 0;
+    for (size_t at = 0; at < len;) {
+        size_t n = utf8_char_len((const uint8_t *)s + at, len - at);
+        if (n == 0) {
+            buf_append(b, s + n_copied, at - n_copied);
+            buf_puts(b, UTF8_REPLACEMENT);
+            n = 1;
+            n_copied = at + 1;
+        }
+        at += n;
+    }
+    buf_append(b, s + n_copied, len - n_copied);
+}
+
 /* Returns the JSON escape sequence for a valid character of `len` bytes (RFC 8259 section 7), or NULL if it needs none.
  * All control characters are escaped, because a terminal may obey them. */
 static const char *json_escape(const uint8_t *c, size_t len, char out[8])
@@ -203,7 +219,16 @@ static void put_json_string(struct buf *b, const char *s, size_t len, bool keeps
 
 void buf_json_string(struct buf *b, const char *s, size_t len)
 {
-    put_json_string(b, s, len, false);
+    if (json_plain_len((const uint8_t *)s, len) < len) {
+        put_json_string(b, s, len, false);
+        return;
+    }
+    uint8_t *to = buf_reserve(b, len + 2);
+    if (to == NULL)
+        return;
+    to[0] = to[len + 1] = '"';
+    memcpy(to + 1, s, len);
+    b->len += len + 2;
 }
 
 void buf_json_bytes(struct buf *b, const char *s)

@@ -42,6 +42,8 @@ void buf_consume(struct buf *b, size_t n);
 uint8_t *buf_reserve(struct buf *b, size_t n);
 /* Returns the contents as a NUL-terminated string, valid until the next append. The NUL is not counted in `len`. */
 const char *buf_cstr(struct buf *b);
+/* Appends a string, in which each byte that is not valid UTF-8 becomes U+FFFD. */
+void buf_put_utf8(struct buf *b, const char *s);
 /* Appends `s` as a quoted JSON string. Invalid UTF-8 is replaced by U+FFFD. */
 void buf_json_string(struct buf *b, const char *s, size_t len);
 /* Like buf_json_string, but writes each byte 0xNN that is not UTF-8 as the escape \uefNN. The private-use characters

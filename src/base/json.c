@@ -17,8 +17,8 @@ static void put_newline(struct json *j)
  * value. */
 static void begin_member(struct json *j)
 {
-    if (j->has_name) {
-        j->has_name = false;
+    if (j->name != NULL) {
+        j->name = NULL;
         return;
     }
     if (j->has_member)
@@ -28,10 +28,11 @@ static void begin_member(struct json *j)
     j->has_member = true;
 }
 
-/* Writes the colon after a key, followed by a space in pretty output. */
-static void put_colon(struct json *j)
+/* Writes the space after a colon in pretty output. */
+static void put_space(struct json *j)
 {
-    buf_append(j->out, ": ", j->is_pretty ? 2 : 1);
+    if (j->is_pretty)
+        buf_putc(j->out, ' ');
 }
 
 /* Writes the comma, indentation and key that precede a value. */
@@ -41,25 +42,50 @@ static void begin_value(struct json *j, const char *key)
     if (key == NULL)
         return;
     size_t len = strlen(key);
-    uint8_t *to = buf_reserve(j->out, len + 2);
+    uint8_t *to = buf_reserve(j->out, len + 3);
     if (to == NULL)
         return;
     to[0] = to[len + 1] = '"';
     memcpy(to + 1, key, len);
-    j->out->len += len + 2;
-    put_colon(j);
+    to[len + 2] = ':';
+    j->out->len += len + 3;
+    put_space(j);
+}
+
+/* Returns the key of the next value for a visitor: the one from json_name, or else `key`. */
+static const char *take_key(struct json *j, const char *key)
+{
+    const char *name = j->name;
+    j->name = NULL;
+    return name != NULL ? name : key;
+}
+
+/* Returns false if there is no visitor, so that the caller must write text. */
+static bool visit_scalar(struct json *j, const char *key, const char *text, int64_t number)
+{
+    if (j->visitor == NULL)
+        return false;
+    j->visitor->scalar(j->visitor, take_key(j, key), text, number);
+    return true;
 }
 
 void json_name(struct json *j, const char *name)
 {
-    begin_member(j);
-    buf_json_string(j->out, name, strlen(name));
-    put_colon(j);
-    j->has_name = true;
+    if (j->visitor == NULL) {
+        begin_member(j);
+        buf_json_string(j->out, name, strlen(name));
+        buf_putc(j->out, ':');
+        put_space(j);
+    }
+    j->name = name;
 }
 
 void json_open(struct json *j, const char *key, char bracket)
 {
+    if (j->visitor != NULL) {
+        j->visitor->open(j->visitor, take_key(j, key));
+        return;
+    }
     begin_value(j, key);
     buf_putc(j->out, bracket);
     j->depth++;
@@ -68,6 +94,10 @@ void json_open(struct json *j, const char *key, char bracket)
 
 void json_close(struct json *j, char bracket)
 {
+    if (j->visitor != NULL) {
+        j->visitor->close(j->visitor);
+        return;
+    }
     j->depth--;
     if (j->has_member)
         put_newline(j);
@@ -77,6 +107,8 @@ void json_close(struct json *j, char bracket)
 
 void json_text(struct json *j, const char *key, const char *text)
 {
+    if (visit_scalar(j, key, text, 0))
+        return;
     begin_value(j, key);
     if (text != NULL)
         buf_json_string(j->out, text, strlen(text));
@@ -92,6 +124,8 @@ void json_text_named(struct json *j, const char *name, const char *text)
 
 void json_uint(struct json *j, const char *key, uint64_t n)
 {
+    if (visit_scalar(j, key, NULL, (int64_t)n))
+        return;
     char digits[20];
     size_t at = sizeof(digits);
     begin_value(j, key);
@@ -103,12 +137,16 @@ void json_uint(struct json *j, const char *key, uint64_t n)
 
 void json_int(struct json *j, const char *key, int64_t n)
 {
+    if (visit_scalar(j, key, NULL, n))
+        return;
     begin_value(j, key);
     buf_printf(j->out, "%" PRId64, n);
 }
 
 void json_bool(struct json *j, const char *key, bool value)
 {
+    if (visit_scalar(j, key, NULL, value))
+        return;
     begin_value(j, key);
     buf_puts(j->out, value ? "true" : "false");
 }

@@ -19,19 +19,34 @@
 #include "base/buf.h"
 
 struct json {
-    struct buf *out;
+    struct buf *out;              /* NULL with a visitor */
+    struct json_visitor *visitor; /* See json_visit. */
+    const char *name;             /* json_name has written this key, and its value comes next. */
     unsigned depth;
     bool is_pretty;
-    bool has_member;    /* The innermost open object or array is not empty. */
-    bool has_name;      /* json_name has written a key, and its value comes next. */
-    const char *wanted; /* See json_is_wanted. */
+    bool has_member; /* The innermost open object or array is not empty. */
 };
 
-/* Returns false if the reader of this output has no use for the member `key`, which may be NULL. That is so if
- * j->wanted is a text that does not contain the key. The caller may then save the work of writing the member. */
+/* Receives the values of a writer, to inspect them without encoding and parsing them. `key` is NULL inside an array.
+ * All strings are valid only during the call. */
+struct json_visitor {
+    bool (*wants)(struct json_visitor *v, const char *key);
+    void (*open)(struct json_visitor *v, const char *key);
+    void (*close)(struct json_visitor *v);
+    /* `text` is NULL for a number, a boolean (0 or 1) or null (0). */
+    void (*scalar)(struct json_visitor *v, const char *key, const char *text, int64_t number);
+};
+
+/* Returns a writer that passes everything to `visitor`, and produces no text. It does not support json_raw. */
+static inline struct json json_visit(struct json_visitor *visitor)
+{
+    return (struct json){.visitor = visitor};
+}
+
+/* Returns false if the writer's visitor has no use for the next member. The caller may then skip it. */
 static inline bool json_is_wanted(const struct json *j, const char *key)
 {
-    return j->wanted == NULL || key == NULL || strstr(j->wanted, key) != NULL;
+    return j->visitor == NULL || j->visitor->wants(j->visitor, key);
 }
 
 static inline struct json json_begin(struct buf *out, bool is_pretty) /* The writer borrows and appends to `out`. */
@@ -49,7 +64,7 @@ void json_uint(struct json *j, const char *key, uint64_t n);
 void json_bool(struct json *j, const char *key, bool value);
 /* Writes compact JSON that is already encoded: one value or several members. Do not use with is_pretty. */
 void json_raw(struct json *j, const char *key, const char *raw, size_t len);
-/* Escapes and writes an untrusted key. The caller then writes the value with a NULL key. */
+/* Escapes and writes an untrusted key, which must stay valid until the caller has begun the value with a NULL key. */
 void json_name(struct json *j, const char *name);
 /* Writes a string member with an untrusted key. */
 void json_text_named(struct json *j, const char *name, const char *text);

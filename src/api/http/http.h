@@ -244,6 +244,7 @@ struct http_call {
     bool is_consul;                  /* the route is in http_consul_routes, so responses get Consul's headers */
     bool is_timed_out;               /* the wait expired without a change */
     bool is_synced;                  /* for ?consistent: this node has caught up with earlier cluster writes */
+    struct http_filter *filter;      /* owned; the parsed ?filter, or NULL */
     size_t filter_cost;              /* time spent on ?filter, as the number of bytes that could be written instead */
     unsigned list_pass;              /* for the callbacks of a list: the number of services that it has left behind */
     struct list_memory *list_memory; /* likewise: what they remember */
@@ -287,7 +288,7 @@ enum http_outcome http_call_run(struct http_call *call, const struct effect *res
 /* Looks up the request's token again, updates call->access, and returns true if it permits the route. Otherwise returns
  * false and sets a 403 response, unless the call is already streaming. */
 bool http_call_authorize(struct http_call *call) MUST_CHECK;
-/* Releases the response, the stream and the handler's state. */
+/* Releases the response, the stream, the filter and the handler's state. */
 void http_call_fini(struct http_call *call);
 void http_event_release(struct event *ev); /* drops the references that call->event holds */
 

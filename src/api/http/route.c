@@ -303,13 +303,13 @@ static bool find_route(struct http_call *call)
     return false;
 }
 
-/* Validates ?filter, ?index and ?wait. Returns false with an error response. */
+/* Parses ?filter, and validates ?index and ?wait. Returns false with an error response. */
 static bool check_common_params(struct http_call *call)
 {
     bool takes_wait = call->route->can_wait || call->is_consul;
     uint64_t ignored;
     struct err e;
-    if (http_filter_check(http_param(call, "filter"), call->route->selectors, &e) != 0) {
+    if (http_filter_parse(http_param(call, "filter"), call->route->selectors, &call->filter, &e) != 0) {
         http_fail(call, 400, "%s", e.text);
         return false;
     }
@@ -407,6 +407,7 @@ void http_call_fini(struct http_call *call)
         call->stream->free(call->stream);
     if (call->state != NULL)
         call->free_state(call->state);
+    http_filter_free(call->filter);
 }
 
 void http_event_release(struct event *ev)

@@ -20,10 +20,20 @@
 /* Like CSTR_COPY, for the part of `text` before the first of the characters in `stop`. */
 #define CSTR_COPY_UNTIL(array, text, stop) cstr_copy_until(array, ARRAY_LEN(array), text, stop)
 
+/* Copies at most `max` bytes of `text`, and a NUL, whose address it returns. Several times faster than snprintf. */
+static inline char *cstr_put(char *out, const char *text, size_t max)
+{
+    size_t len = strnlen(text, max);
+    memcpy(out, text, len);
+    out[len] = '\0';
+    return out + len;
+}
+
 /* Like CSTR_COPY_UNTIL, for a buffer of `cap` bytes. */
 static inline void cstr_copy_until(char *out, size_t cap, const char *text, const char *stop)
 {
-    snprintf(out, cap, "%.*s", (int)strcspn(text, stop), text);
+    size_t len = strcspn(text, stop);
+    cstr_put(out, text, len < cap ? len : cap - 1);
 }
 
 /* Copies `len` bytes and appends a NUL. The caller must have checked that `out` holds len + 1 bytes. */

@@ -178,9 +178,11 @@ bool meta_is_in_txt(const struct meta *pair, const char *txt_meta)
 
 const char *spec_meta(const struct instance_spec *d, const char *key)
 {
-    for (uint16_t i = 0; i < d->n_meta; i++)
-        if (strcmp(d->more->meta[i].key, key) == 0)
-            return d->more->meta[i].value;
+    for (uint16_t i = 0; i < d->n_meta; i++) {
+        const struct meta *m = &d->more->meta[i];
+        if (m->key[0] == key[0] && strcmp(m->key, key) == 0) /* Most lookups are for reserved keys, and fail. */
+            return m->value;
+    }
     return NULL;
 }
 
@@ -404,10 +406,10 @@ enum check_status spec_external_status(const struct instance_spec *d, size_t k)
 
 char *check_default_id(const char *service_id, size_t k, size_t n, char out[CHECK_ID_SIZE])
 {
-    int len = snprintf(out, CHECK_ID_SIZE, "service:%.*s", CONSUL_ID_MAX, service_id);
+    char *end = cstr_put(stpcpy(out, "service:"), service_id, CONSUL_ID_MAX);
     if (n > 1) {
-        out[len] = ':';
-        *decimal_put(out + len + 1, (uint16_t)(k + 1)) = '\0';
+        *end = ':';
+        *decimal_put(end + 1, (uint16_t)(k + 1)) = '\0';
     }
     return out;
 }

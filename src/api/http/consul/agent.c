@@ -13,7 +13,7 @@
 
 static void write_service_members(struct json *j, const struct instance *i)
 {
-    char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
+    char id[HTTP_ID_MAX];
     json_text(j, "ID", http_service_id(i, id));
     json_text(j, "Service", i->service->name);
     consul_write_tags(j, "Tags", i);
@@ -23,7 +23,7 @@ static void write_service_members(struct json *j, const struct instance *i)
     if (spec_meta(i->spec, META_NO_ADDRESS) != NULL)
         json_text(j, "Address", "");
     else
-        json_text(j, "Address", consul_address(i, address));
+        consul_write_address(j, "Address", i);
     consul_write_tagged_addresses(j, "TaggedAddresses", i);
     consul_write_weights(j, "Weights", i);
     consul_write_locality(j, i);
@@ -38,16 +38,19 @@ static void write_service(const struct http_call *call, struct json *j, const ch
     json_close(j, '}');
 }
 
+static void write_element(struct http_call *call, struct json *j, const struct instance *i)
+{
+    write_service(call, j, NULL, i);
+}
+
 /* Writes the instance under its ServiceID, if it belongs to the agent and passes ?filter. */
 static void list_service(struct http_call *call, struct json *j, struct instance *i)
 {
     char id[HTTP_ID_MAX];
-    if (!consul_is_on_agent(call, i))
+    if (!consul_is_on_agent(call, i) || !consul_passes_filter(call, i, write_element))
         return;
-    struct http_mark mark = http_filter_mark(j);
     json_name(j, http_service_id(i, id));
-    write_service(call, j, NULL, i);
-    consul_keep_if_matching(call, j, &mark);
+    write_element(call, j, i);
 }
 
 enum http_outcome consul_agent_services(struct http_call *call)
@@ -98,11 +101,9 @@ static void list_checks(struct http_call *call, struct json *j, struct instance 
     struct consul_check check;
     if (!consul_is_on_agent(call, i))
         return;
-    for (uint16_t k = 0; consul_check_at(i, consul_own_status(i), k, &check); k++) {
-        struct http_mark mark = http_filter_mark(j);
-        consul_write_check(j, check.id, call, i, &check, 0);
-        consul_keep_if_matching(call, j, &mark);
-    }
+    for (uint16_t k = 0; consul_check_at(i, consul_own_status(i), k, &check); k++)
+        if (consul_check_passes_filter(call, i, &check))
+            consul_write_check(j, check.id, call, i, &check, 0);
 }
 
 enum http_outcome consul_agent_checks(struct http_call *call)

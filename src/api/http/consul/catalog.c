@@ -63,7 +63,7 @@ static struct name_set *open_set(struct http_call *call)
 /* Writes an instance as an element of catalog/service. */
 static void write_entry(struct http_call *call, struct json *j, const struct instance *i)
 {
-    char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
+    char id[HTTP_ID_MAX];
     json_open(j, NULL, '{');
     consul_write_node_members(j, call->server, i, NULL);
     consul_write_node_meta(j, "NodeMeta", i);
@@ -71,7 +71,7 @@ static void write_entry(struct http_call *call, struct json *j, const struct ins
     json_text(j, "ServiceID", http_service_id(i, id));
     json_text(j, "ServiceName", i->service->name);
     consul_write_tags(j, "ServiceTags", i);
-    json_text(j, "ServiceAddress", consul_address(i, address));
+    consul_write_address(j, "ServiceAddress", i);
     consul_write_tagged_addresses(j, "ServiceTaggedAddresses", i);
     consul_write_weights(j, "ServiceWeights", i);
     consul_write_meta(j, "ServiceMeta", i, false);
@@ -85,15 +85,15 @@ static void write_entry(struct http_call *call, struct json *j, const struct ins
 }
 
 /* Returns true if the instance passes ?node-meta, and its element of catalog/service passes ?filter. */
-static bool is_selected(struct http_call *call, struct json *j, const struct instance *i)
+static bool is_selected(struct http_call *call, const struct instance *i)
 {
-    return consul_has_node_meta(call, i) && consul_passes_filter(call, j, i, write_entry);
+    return consul_has_node_meta(call, i) && consul_passes_filter(call, i, write_entry);
 }
 
 /* Writes the instance if it passes ?tag, ?node-meta and ?filter, and belongs to the current pass of ?near. */
 static void list_instance(struct http_call *call, struct json *j, struct instance *i)
 {
-    if (consul_has_tags(call, i) && consul_is_in_pass(call, i) && is_selected(call, j, i))
+    if (consul_has_tags(call, i) && consul_is_in_pass(call, i) && is_selected(call, i))
         write_entry(call, j, i);
 }
 
@@ -109,7 +109,7 @@ enum http_outcome consul_catalog_service(struct http_call *call)
  * open, the list has a set of the tags written so far. */
 static void list_tags(struct http_call *call, struct json *j, struct instance *i)
 {
-    if (!is_selected(call, j, i))
+    if (!is_selected(call, i))
         return;
     if (call->list_memory->block == NULL) {
         grow_set(call);
@@ -154,9 +154,10 @@ static void write_node(struct http_call *call, struct json *j, const struct inst
 {
     if (!consul_has_node_meta(call, i))
         return;
-    struct http_mark mark = http_filter_mark(j);
-    consul_write_node(j, NULL, call->server, i, name);
-    consul_keep_if_matching(call, j, &mark);
+    if (call->filter != NULL)
+        consul_write_node(http_filter_begin(call->filter), NULL, call->server, i, name);
+    if (consul_filter_matches(call))
+        consul_write_node(j, NULL, call->server, i, name);
 }
 
 /* Returns the instance that describes an external node or a host to this client: the newest that it may read, and a
@@ -233,17 +234,20 @@ static bool lists_services_in_array(const struct http_call *call)
     return strstr(call->route->pattern, "node-services") != NULL;
 }
 
+static void write_service(struct http_call *call, struct json *j, const struct instance *i)
+{
+    consul_write_service(j, NULL, call->server, i);
+}
+
 /* Writes the instance if it is on the node that the path names and passes ?filter. */
 static void list_of_node(struct http_call *call, struct json *j, struct instance *i)
 {
     char id[HTTP_ID_MAX];
-    if (!consul_is_on_node(call->server, i, call->args[0]))
+    if (!consul_is_on_node(call->server, i, call->args[0]) || !consul_passes_filter(call, i, write_service))
         return;
-    struct http_mark mark = http_filter_mark(j);
     if (!lists_services_in_array(call))
         json_name(j, http_service_id(i, id));
-    consul_write_service(j, NULL, call->server, i);
-    consul_keep_if_matching(call, j, &mark);
+    write_service(call, j, i);
 }
 
 /* Writes the node that the path names, and opens its list of services. */

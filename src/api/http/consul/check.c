@@ -54,7 +54,7 @@ static void fill_real(const struct instance *i, uint16_t k, enum check_status ov
     if (name != NULL)
         CSTR_COPY(out->name, name);
     else
-        snprintf(out->name, sizeof(out->name), "Service '%s' check", i->service->name);
+        strcpy(stpcpy(stpcpy(out->name, "Service '"), i->service->name), "' check");
     out->status = status_at(i, k, overall);
     out->output = output_at(i, k);
     out->public_len = k < instance_n_checks(i) ? i->checks->states[k].public_len : 0;
@@ -121,15 +121,13 @@ bool consul_check_at(const struct instance *i, enum check_status overall, uint16
 
 /* ── JSON ── */
 
-/* Writes the first members of a check into the object that the caller has opened. */
-static void write_head(struct json *j, const char *node, const struct consul_check *c)
+/* Writes the members between Node and Output. */
+static void write_head(struct json *j, const struct consul_check *c)
 {
-    json_text(j, "Node", node);
     json_text(j, "CheckID", c->id);
     json_text(j, "Name", c->name);
     json_text(j, "Status", consul_status(c->status));
     json_text(j, "Notes", c->notes);
-    json_text(j, "Output", c->output);
 }
 
 /* Writes the last members of a check, mostly placeholders, and closes its object. */
@@ -146,26 +144,37 @@ static void write_tail(struct json *j, const char *type, uint64_t index)
     json_close(j, '}');
 }
 
+static const char *shown_output(const struct http_call *call, const struct instance *i, const struct consul_check *c,
+                                char buffer[CHECK_OUTPUT_MAX])
+{
+    if (c->is_remote && c->status == CHECK_CRITICAL)
+        return alert_failure_reason(call->server->alert_events, i);
+    if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
+        return check_output_public(c->output, c->public_len, buffer);
+    return c->output;
+}
+
 void consul_write_check(struct json *j, const char *key, const struct http_call *call, const struct instance *i,
                         const struct consul_check *c, uint64_t index)
 {
     char id[HTTP_ID_MAX], output[CHECK_OUTPUT_MAX];
-    struct consul_check shown = *c;
-    if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
-        shown.output = check_output_public(c->output, c->public_len, output);
-    if (c->is_remote && c->status == CHECK_CRITICAL)
-        shown.output = alert_failure_reason(call->server->alert_events, i);
     if (key != NULL)
         json_name(j, key);
     json_open(j, NULL, '{');
-    write_head(j, consul_node_name(call->server, i), &shown);
-    json_text(j, "ServiceID", http_service_id(i, id));
+    if (json_is_wanted(j, "Node"))
+        json_text(j, "Node", consul_node_name(call->server, i));
+    write_head(j, c);
+    if (json_is_wanted(j, "Output"))
+        json_text(j, "Output", shown_output(call, i, c, output));
+    if (json_is_wanted(j, "ServiceID"))
+        json_text(j, "ServiceID", http_service_id(i, id));
     json_text(j, "ServiceName", i->service->name);
     consul_write_tags(j, "ServiceTags", i);
     write_tail(j, c->type, index);
 }
 
-void consul_write_node_check(struct json *j, const char *node, bool is_down)
+void consul_write_node_check(struct json *j, const struct http_server *s, const struct instance *i, const char *name,
+                             bool is_down)
 {
     struct consul_check check = {.id = "serfHealth", .name = "Serf Health Status", .notes = ""};
     if (is_down) {
@@ -176,7 +185,10 @@ void consul_write_node_check(struct json *j, const char *node, bool is_down)
         check.output = "Agent alive and reachable";
     }
     json_open(j, NULL, '{');
-    write_head(j, node, &check);
+    if (json_is_wanted(j, "Node"))
+        json_text(j, "Node", name != NULL ? name : consul_node_name(s, i));
+    write_head(j, &check);
+    json_text(j, "Output", check.output);
     json_text(j, "ServiceID", "");
     json_text(j, "ServiceName", "");
     json_open(j, "ServiceTags", '[');

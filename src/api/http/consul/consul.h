@@ -50,8 +50,8 @@ void consul_write_node_meta(struct json *j, const char *key, const struct instan
 void consul_write_node(struct json *j, const char *key, const struct http_server *s, const struct instance *i,
                        const char *name);
 
-/* Formats the instance's first address, because Consul supports only one. Returns `out`. */
-char *consul_address(const struct instance *i, char out[ADDRESS_TEXT_MAX]);
+/* Writes the instance's first address, because Consul supports only one. */
+void consul_write_address(struct json *j, const char *key, const struct instance *i);
 /* Writes an instance's tags as an array. */
 void consul_write_tags(struct json *j, const char *key, const struct instance *i);
 /* Writes an instance's TaggedAddresses: those that the client registered, and its IP addresses as the default LAN and
@@ -80,13 +80,16 @@ bool consul_has_node_meta(const struct http_call *call, const struct instance *i
 /* Returns true if `node` is the name or the ID of the instance's node. A NULL instance stands for this server's
  * node. */
 bool consul_is_on_node(const struct http_server *s, const struct instance *i, const char *node);
-/* Applies ?filter to the element written since `mark`: returns true if it is kept, or discards it and returns false.
- * Adds the effort to call->filter_cost, which shortens the current slice of the list. */
-bool consul_keep_if_matching(struct http_call *call, struct json *j, const struct http_mark *mark);
+/* Returns true if there is no ?filter, or if the element written since http_filter_begin passes it. Adds the effort to
+ * call->filter_cost, which shortens the current slice of the list. */
+bool consul_filter_matches(struct http_call *call);
 
 typedef void consul_element_fn(struct http_call *call, struct json *j, const struct instance *i);
-/* Returns whether the element that `write` would add passes ?filter. Writes nothing. */
-bool consul_passes_filter(struct http_call *call, struct json *j, const struct instance *i, consul_element_fn *write);
+/* Returns whether the element that `write` would add passes ?filter. */
+bool consul_passes_filter(struct http_call *call, const struct instance *i, consul_element_fn *write);
+struct consul_check;
+/* Returns whether a check of the instance passes ?filter. */
+bool consul_check_passes_filter(struct http_call *call, const struct instance *i, const struct consul_check *c);
 
 /* ── unsupported.c ── */
 
@@ -109,7 +112,9 @@ bool consul_check_at(const struct instance *i, enum check_status overall, uint16
  * sees only the public part of the output. */
 void consul_write_check(struct json *j, const char *key, const struct http_call *call, const struct instance *i,
                         const struct consul_check *c, uint64_t index);
-/* Writes serfHealth, the check with which Consul reports whether a node is alive. */
-void consul_write_node_check(struct json *j, const char *node, bool is_down);
+/* Writes serfHealth, the check with which Consul reports whether a node is alive. The node is called `name` or, if
+ * that is NULL, is the one of `i`. */
+void consul_write_node_check(struct json *j, const struct http_server *s, const struct instance *i, const char *name,
+                             bool is_down);
 
 #endif

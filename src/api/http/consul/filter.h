@@ -2,7 +2,7 @@
  *
  *     ServiceName == demo and not ("v1" in ServiceTags or ServiceMeta.version == "2") and Node matches "^eu-"
  *
- * The filter is evaluated against the JSON of each element after it has been written. Private to http/. */
+ * The function that writes an element also presents it to the filter, so both have the same view. Private to http/. */
 #ifndef API_HTTP_CONSUL_FILTER_H
 #define API_HTTP_CONSUL_FILTER_H
 
@@ -32,23 +32,20 @@ extern const struct http_selector http_health_selectors[], http_catalog_selector
 /* Parses a boolean as Go's strconv.ParseBool does. Returns 0, 1, or -1 if the text is invalid. */
 int http_parse_bool(const char *text);
 
-/* Validates the syntax, selectors, operators and values of a filter. Returns 0 or ERR_BADARG. A NULL or empty filter
- * matches everything, and is the only valid one if `selectors` is NULL. */
-int http_filter_check(const char *text, const struct http_selector *selectors, struct err *e) MUST_CHECK;
-/* Returns the one of `tags` that the valid filter `text` asks for first, as in `v1 in Service.Tags`, or else NULL. */
-const char *http_filter_find_tag(const char *text, const struct http_selector *selectors, const char *const *tags,
-                                 size_t n_tags);
+struct http_filter;
 
-struct http_mark {
-    struct json before;
-    size_t len;
-};
-/* Saves the output position. Call it before writing an array element or an object member. */
-struct http_mark http_filter_mark(const struct json *j);
-void http_filter_rewind(struct json *j, const struct http_mark *mark); /* discards the output since `mark` */
-/* Returns true if the element written since `mark` matches the valid filter `text`, and otherwise discards it. Also
- * returns true if there is no filter or the output buffer has already failed. An error in jansson makes it fail. */
-bool http_filter_apply(const char *text, const struct http_selector *selectors, struct json *j,
-                       const struct http_mark *mark);
+/* Parses a filter, and validates its selectors, operators and values. Returns 0 or ERR_BADARG. A NULL or empty text
+ * sets *out to NULL, and is the only valid one if `selectors` is NULL. */
+int http_filter_parse(const char *text, const struct http_selector *selectors, struct http_filter **out,
+                      struct err *e) MUST_CHECK;
+void http_filter_free(struct http_filter *f); /* accepts NULL */
+/* Returns the one of `tags` that the filter asks for first, as in `v1 in Service.Tags`, or else NULL. */
+const char *http_filter_find_tag(const struct http_filter *f, const char *const *tags, size_t n_tags);
+
+/* Returns a writer to which the caller must write one element, without a key, before it calls http_filter_matches. */
+struct json *http_filter_begin(struct http_filter *f);
+/* Returns whether that element matches. Adds the effort to *cost, as a number of bytes of JSON that take as long to
+ * write. */
+bool http_filter_matches(struct http_filter *f, size_t *cost);
 
 #endif

@@ -47,8 +47,7 @@ static void write_checks_of_entry(struct http_call *call, struct json *j, const 
     json_open(j, "Checks", '[');
     if (!consul_is_external(i)) {
         bool is_owner_down = i->remote_owner != NULL && !i->remote_owner->is_live;
-        consul_write_node_check(j, consul_node_name(call->server, i),
-                                is_owner_down && i->verdict.state == STATE_CRITICAL);
+        consul_write_node_check(j, call->server, i, NULL, is_owner_down && i->verdict.state == STATE_CRITICAL);
     }
     struct consul_check check;
     const enum check_status overall = consul_served_status(call, i);
@@ -70,7 +69,7 @@ static void write_entry(struct http_call *call, struct json *j, const struct ins
 
 static void list_instance(struct http_call *call, struct json *j, struct instance *i)
 {
-    if (is_selected(call, i) && consul_passes_filter(call, j, i, write_entry))
+    if (is_selected(call, i) && consul_passes_filter(call, i, write_entry))
         write_entry(call, j, i);
 }
 
@@ -96,13 +95,9 @@ static void write_checks(struct http_call *call, struct json *j, struct instance
 {
     struct consul_check check;
     const enum check_status overall = consul_served_status(call, i);
-    for (uint16_t k = 0; consul_check_at(i, overall, k, &check); k++) {
-        if (!matches_state(state, check.status))
-            continue;
-        struct http_mark mark = http_filter_mark(j);
-        consul_write_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
-        consul_keep_if_matching(call, j, &mark);
-    }
+    for (uint16_t k = 0; consul_check_at(i, overall, k, &check); k++)
+        if (matches_state(state, check.status) && consul_check_passes_filter(call, i, &check))
+            consul_write_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
 }
 
 /* Writes the instance's checks that pass ?filter, if it passes ?node-meta and belongs to the current pass of ?near. */
@@ -121,9 +116,10 @@ enum http_outcome consul_health_checks(struct http_call *call)
 /* Writes the serfHealth check of the node `name`, unless ?filter excludes it. */
 static void write_node_check(struct http_call *call, struct json *j, const char *name, bool is_down)
 {
-    struct http_mark mark = http_filter_mark(j);
-    consul_write_node_check(j, name, is_down);
-    consul_keep_if_matching(call, j, &mark);
+    if (call->filter != NULL)
+        consul_write_node_check(http_filter_begin(call->filter), call->server, NULL, name, is_down);
+    if (consul_filter_matches(call))
+        consul_write_node_check(j, call->server, NULL, name, is_down);
 }
 
 /* Writes the serfHealth check of a node if it has the status that the path names. */

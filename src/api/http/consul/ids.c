@@ -715,8 +715,8 @@ char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX])
 {
     const char *id = spec_meta(i->spec, META_ID);
     if (id != NULL)
-        snprintf(out, HTTP_ID_MAX, "%s", id);
-    else /* This is in each element of a list, and snprintf would take several times as long. */
+        cstr_put(out, id, HTTP_ID_MAX - 1);
+    else
         strcpy(stpcpy(stpcpy(out, i->service->name), ":"), i->spec->id);
     return out;
 }
@@ -727,7 +727,7 @@ char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_M
     const char *id = spec_check_meta(i->spec, META_CHECK, check);
     if (id == NULL)
         return spec_default_check_id(i->spec, http_service_id(i, service_id), check, out);
-    snprintf(out, HTTP_ID_MAX, "%s", id);
+    cstr_put(out, id, HTTP_ID_MAX - 1);
     return out;
 }
 

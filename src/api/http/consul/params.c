@@ -12,9 +12,6 @@
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 
-#define PARSE_COST 8  /* time to filter a byte of JSON, relative to writing it */
-#define REGEX_COST 64 /* the same with the slowest regular expressions */
-
 /* Returns true after setting an error response if the request names a namespace, partition, peer, sameness group or
  * segment other than the default one or a wildcard. */
 static bool reject_scope(struct http_call *call)
@@ -146,30 +143,21 @@ bool consul_is_on_node(const struct http_server *s, const struct instance *i, co
     return consul_names_node(node, consul_node_name(s, i));
 }
 
-bool consul_keep_if_matching(struct http_call *call, struct json *j, const struct http_mark *mark)
+bool consul_filter_matches(struct http_call *call)
 {
-    const char *text = http_param(call, "filter");
-    if (!cstr_is_empty(text)) {
-        bool may_have_regex = strstr(text, "matches") != NULL;
-        size_t cost_per_byte = may_have_regex ? REGEX_COST : PARSE_COST;
-        size_t n_bytes = j->out->len - mark->len + strlen(text); /* The filter is parsed for each element. */
-        call->filter_cost += n_bytes * cost_per_byte;
-    }
-    return http_filter_apply(text, call->route->selectors, j, mark);
+    return call->filter == NULL || http_filter_matches(call->filter, &call->filter_cost);
 }
 
-/* The filter needs only the members that it names, which are a small part of a service's element. */
-bool consul_passes_filter(struct http_call *call, struct json *j, const struct instance *i, consul_element_fn *write)
+bool consul_passes_filter(struct http_call *call, const struct instance *i, consul_element_fn *write)
 {
-    const char *filter = http_param(call, "filter");
-    if (cstr_is_empty(filter))
-        return true;
+    if (call->filter != NULL)
+        write(call, http_filter_begin(call->filter), i);
+    return consul_filter_matches(call);
+}
 
-    struct http_mark mark = http_filter_mark(j);
-    bool has_escapes = strchr(filter, '\\') != NULL; /* They could spell a name. */
-    j->wanted = has_escapes ? NULL : filter;
-    write(call, j, i);
-    bool is_match = consul_keep_if_matching(call, j, &mark);
-    http_filter_rewind(j, &mark);
-    return is_match;
+bool consul_check_passes_filter(struct http_call *call, const struct instance *i, const struct consul_check *c)
+{
+    if (call->filter != NULL)
+        consul_write_check(http_filter_begin(call->filter), NULL, call, i, c, 0);
+    return consul_filter_matches(call);
 }

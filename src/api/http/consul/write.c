@@ -126,8 +126,8 @@ static struct publish_membership membership_of(const struct http_call *call, con
 {
     const struct instance_spec *spec = i->spec;
     const char *tag = http_param(call, "tag");
-    if (tag == NULL && spec->n_tags > 0)
-        tag = http_filter_find_tag(http_param(call, "filter"), call->route->selectors, spec->more->tags, spec->n_tags);
+    if (tag == NULL && call->filter != NULL && spec->n_tags > 0)
+        tag = http_filter_find_tag(call->filter, spec->more->tags, spec->n_tags);
     return publish_tagged(call->server->deps->publisher, i, tag);
 }
 
@@ -189,10 +189,14 @@ static const char *address_of_node(const struct http_server *s, const struct ins
 void consul_write_node_members(struct json *j, const struct http_server *s, const struct instance *i, const char *name)
 {
     char id[CONSUL_NODE_ID_MAX], buffer[ADDRESS_TEXT_MAX];
+    bool wants_address = json_is_wanted(j, "Address") || json_is_wanted(j, "TaggedAddresses");
+    bool wants_name = wants_address || json_is_wanted(j, "ID") || json_is_wanted(j, "Node");
     if (name == NULL)
-        name = consul_node_name(s, i);
-    const char *address = address_of_node(s, i, name, buffer);
-    json_text(j, "ID", consul_node_id(name, id));
+        name = wants_name ? consul_node_name(s, i) : "";
+    const char *address = wants_address ? address_of_node(s, i, name, buffer) : "";
+
+    if (json_is_wanted(j, "ID"))
+        json_text(j, "ID", consul_node_id(name, id));
     json_text(j, "Node", name);
     json_text(j, "Address", address);
     json_text(j, "Datacenter", s->datacenter);
@@ -256,9 +260,11 @@ void consul_write_tags(struct json *j, const char *key, const struct instance *i
     json_close(j, ']');
 }
 
-char *consul_address(const struct instance *i, char out[ADDRESS_TEXT_MAX])
+void consul_write_address(struct json *j, const char *key, const struct instance *i)
 {
-    return instance_served_target(i, out);
+    char address[ADDRESS_TEXT_MAX];
+    if (json_is_wanted(j, key))
+        json_text(j, key, instance_served_target(i, address));
 }
 
 /* Writes one member of TaggedAddresses. Its name is `meta_key` without the prefix META_TAGGED. */
@@ -384,14 +390,14 @@ void consul_write_proxy(struct json *j, const char *proxy, const char *connect)
 
 void consul_write_service(struct json *j, const char *key, const struct http_server *s, const struct instance *i)
 {
-    char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
+    char id[HTTP_ID_MAX];
     if (!json_is_wanted(j, key))
         return;
     json_open(j, key, '{');
     json_text(j, "ID", http_service_id(i, id));
     json_text(j, "Service", i->service->name);
     consul_write_tags(j, "Tags", i);
-    json_text(j, "Address", consul_address(i, address));
+    consul_write_address(j, "Address", i);
     consul_write_tagged_addresses(j, "TaggedAddresses", i);
     consul_write_meta(j, "Meta", i, true);
     json_uint(j, "Port", i->spec->port);

@@ -6,7 +6,6 @@
 #include <ctype.h>
 #include <stdio.h>
 
-#include "api/http/consul/filter.h"
 #include "api/http/http.h"
 #include "base/must.h"
 #include "base/text/ascii.h"
@@ -367,17 +366,20 @@ static void write_required_names(struct json *j, const struct api_member *member
 /* Adds the list of required members, unless it is empty, which OpenAPI 3.0 does not allow. */
 static void add_required(struct json *j, const struct api_type *t)
 {
-    struct http_mark mark = http_filter_mark(j);
+    const struct json before = *j;
+    const size_t len_before = j->out->len;
     json_open(j, "required", '[');
     write_required_names(j, t->members);
     write_required_names(j, t->shared);
     ATTRIBUTE_FOREACH (id)
         if (takes_attribute(t, id))
             json_text(j, NULL, attribute_table[id].name);
-    if (j->has_member)
+    if (j->has_member) {
         json_close(j, ']');
-    else
-        http_filter_rewind(j, &mark);
+        return;
+    }
+    *j = before;
+    j->out->len = len_before;
 }
 
 /* Requires at least one of the members. The double negation hides "anyOf" from client generators, which would turn the

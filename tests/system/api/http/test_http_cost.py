@@ -109,4 +109,8 @@ def test_a_list_costs_little_for_the_instances_that_it_omits(server, tmp_path):
     one_entry_each = cost("catalog/service/web")
     fill(range(2, 11))
     assert cost("catalog/nodes") < one_entry_each
-    assert cost("health/service/web?filter=Service.Port==99") < 0.5 * cost("health/service/web")
+    for path, rejects_all in (("health/service/web", ["Service.Port==99", "Checks.Status==warning"]),
+                              ("health/checks/web", ["Status==warning"]), ("catalog/service/web", ["ServicePort==99"])):
+        whole = cost(path)
+        for expression in rejects_all:
+            assert cost(f"{path}?filter={expression}") < 0.5 * whole, expression

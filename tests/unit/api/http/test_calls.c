@@ -414,7 +414,7 @@ static void filter_without_matches_yields_to_event_loop(void **state)
 {
     struct http_fixture f;
     http_fixture_init(&f, NULL);
-    for (unsigned i = 1; i <= 2000; i++)
+    for (unsigned i = 1; i <= 3000; i++)
         register_at(&f, i, 0);
     http_advance(&f, 1);
     assert_int_equal(http_fetch(&f, "GET /v1/agent/services?filter=Service==nobody", ""), 200);
@@ -427,7 +427,7 @@ static void long_list_is_sliced_once_and_shared(void **state)
 {
     struct http_fixture f;
     http_fixture_init(&f, NULL);
-    for (unsigned i = 1; i <= 2000; i++)
+    for (unsigned i = 1; i <= 8000; i++)
         register_at(&f, i, 0);
     http_advance(&f, 1);
     for (int n = 0; n < 2; n++) {

@@ -77,26 +77,52 @@ static void invalid_targets_are_rejected(void **state)
 
 /* ── filters ── */
 
-static bool matches(const char *filter, const char *element)
+static int check_filter(const char *text)
 {
-    struct buf out;
-    buf_init(&out, 0);
-    struct json j = json_begin(&out, false);
-    json_open(&j, NULL, '[');
-    struct http_mark mark = http_filter_mark(&j);
-    json_raw(&j, NULL, element, strlen(element));
-    http_filter_apply(filter, http_health_selectors, &j, &mark);
-    json_close(&j, ']');
-    bool is_match = out.len > 2;
-    buf_fini(&out);
+    struct http_filter *f;
+    struct err e;
+    int rc = http_filter_parse(text, http_health_selectors, &f, &e);
+    http_filter_free(f);
+    return rc;
+}
+
+static void write_element(struct json *j)
+{
+    json_open(j, NULL, '{');
+    json_open(j, "Service", '{');
+    json_bool(j, "EnableTagOverride", true);
+    json_text(j, "ID", "web");
+    json_uint(j, "Port", 80);
+    json_open(j, "Tags", '[');
+    json_text(j, NULL, "v1");
+    json_text(j, NULL, "a b");
+    json_close(j, ']');
+    json_open(j, "Meta", '{');
+    json_text_named(j, "x.y", "1");
+    json_text_named(j, "latin1", "caf\xe9");
+    json_close(j, '}');
+    json_close(j, '}');
+    json_open(j, "Checks", '[');
+    json_close(j, ']');
+    json_close(j, '}');
+}
+
+static bool matches(const char *text)
+{
+    struct http_filter *f;
+    struct err e;
+    size_t cost = 0;
+    assert_int_equal(http_filter_parse(text, http_health_selectors, &f, &e), 0);
+    if (f == NULL)
+        return true;
+    write_element(http_filter_begin(f));
+    bool is_match = http_filter_matches(f, &cost);
+    http_filter_free(f);
     return is_match;
 }
 
 static void filters_are_parsed_and_evaluated(void **state)
 {
-    static const char element[] = "{\"Service\":{\"EnableTagOverride\":true,\"ID\":\"web\",\"Port\":80,\"Tags\":["
-                                  "\"v1\",\"a b\"],\"Meta\":{\"x.y\":\"1\"}},"
-                                  "\"Checks\":[]}";
     static const char *const matching[] = {"",
                                            "Service.ID == web",
                                            "Service.ID==\"web\"",
@@ -113,6 +139,7 @@ static void filters_are_parsed_and_evaluated(void **state)
                                            "\"x.y\" in Service.Meta",
                                            "Service.ID contains \"we\"",
                                            "Node.Meta is empty",
+                                           "Service.Meta.latin1 == caf\xef\xbf\xbd",
                                            "Service.Tags not contains v9"};
     static const char *const non_matching[] = {
         "Service.ID == we",        "v2 in Service.Tags",  "Service.ID == web and Service.Port == 81",
@@ -132,30 +159,28 @@ static void filters_are_parsed_and_evaluated(void **state)
                                           "Node.ID == \"\\x0",
                                           "Node.Meta[\"a\" == b",
                                           "Node.ID not == b"};
-    struct err e;
     for (size_t i = 0; i < ARRAY_LEN(matching); i++)
-        if (http_filter_check(matching[i], http_health_selectors, &e) != 0 || !matches(matching[i], element))
+        if (!matches(matching[i]))
             fail_msg("%s", matching[i]);
     for (size_t i = 0; i < ARRAY_LEN(non_matching); i++)
-        if (http_filter_check(non_matching[i], http_health_selectors, &e) != 0 || matches(non_matching[i], element))
+        if (matches(non_matching[i]))
             fail_msg("%s", non_matching[i]);
     for (size_t i = 0; i < ARRAY_LEN(invalid); i++)
-        if (http_filter_check(invalid[i], http_health_selectors, &e) != ERR_BADARG)
+        if (check_filter(invalid[i]) != ERR_BADARG)
             fail_msg("%s", invalid[i]);
 }
 
 static void deep_and_long_filters_are_rejected(void **state)
 {
     char text[4000] = "", long_one[1100] = "Checks is empty";
-    struct err e;
     for (int i = 0; i < 400; i++)
         strcat(text, i % 2 == 0 ? "(" : "not ");
-    assert_int_equal(http_filter_check(text, http_health_selectors, &e), ERR_BADARG);
+    assert_int_equal(check_filter(text), ERR_BADARG);
     while (strlen(long_one) <= 1024) {
-        assert_int_equal(http_filter_check(long_one, http_health_selectors, &e), 0);
+        assert_int_equal(check_filter(long_one), 0);
         strcat(long_one, " or Checks is empty");
     }
-    assert_int_equal(http_filter_check(long_one, http_health_selectors, &e), ERR_BADARG);
+    assert_int_equal(check_filter(long_one), ERR_BADARG);
 }
 
 static void regular_expressions_are_bounded(void **state)
