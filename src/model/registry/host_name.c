@@ -78,7 +78,7 @@ static bool read_address(const char *text, struct host_claim *c)
     struct override_host address;
     if (override_host_parse(text, &address, NULL) != 0)
         return false;
-    CSTR_COPY_N(c->parts[CLAIM_ADDRESS].text, address.text, strlen(address.text));
+    cstr_put(c->parts[CLAIM_ADDRESS].text, address.text, NODE_NAME_MAX);
     return true;
 }
 

@@ -149,62 +149,38 @@ enum http_outcome consul_catalog_services(struct http_call *call)
 
 /* ── nodes ── */
 
-/* Writes the node of `i` or, if `i` is NULL, the server called `name`, unless ?node-meta or ?filter excludes it. */
-static void write_node(struct http_call *call, struct json *j, const struct instance *i, const char *name)
+/* Returns whether the node called `name` passes ?node-meta and ?filter. `i` describes it, or is NULL for a server. */
+static bool is_node_selected(struct http_call *call, const struct instance *i, const char *name)
 {
     if (!consul_has_node_meta(call, i))
-        return;
+        return false;
     if (call->filter != NULL)
         consul_write_node(http_filter_begin(call->filter), NULL, call->server, i, name);
-    if (consul_filter_matches(call))
-        consul_write_node(j, NULL, call->server, i, name);
+    return consul_filter_matches(call);
 }
 
-/* Returns the instance that describes an external node or a host to this client: the newest that it may read, and a
- * guest only if there is no other. Returns NULL if the node does not exist for this client. */
-static const struct instance *find_node_description(const struct http_call *call, const char *node)
+/* Writes the next node that exists only in its instances, unless a server has that name. */
+static bool list_other_node(struct http_call *call, struct json *j, uint64_t *cursor)
 {
     const struct http_server *s = call->server;
-    bool is_uniform = http_ids_node_is_uniform(s->ids, node);
-    const struct instance *founder = is_uniform ? NULL : http_ids_node_founder(s, node);
-    const struct instance *guest = NULL;
-    for (const struct instance *i = http_ids_node_instance(s, node); i != NULL; i = http_ids_node_next(s, i)) {
-        if (!http_is_allowed(call, RIGHT_READ, i->service->name) || consul_is_on_reserved_node(s, i))
-            continue;
-        if (is_uniform || !http_is_node_guest(i, founder))
-            return i;
-        if (guest == NULL)
-            guest = i;
-    }
-    return guest;
-}
+    struct listed_node node;
+    if (!http_ids_next_node(call, cursor, &node))
+        return false;
+    if (node.instance == NULL || !is_node_selected(call, node.instance, node.name))
+        return true;
+    if (!http_ids_confirm_node(s, node) || consul_is_server(s, node.name))
+        return true;
 
-/* Writes the instance's node, unless a server has that name. The other nodes exist only in their instances, so each is
- * written once, at the first of them in the list. */
-static void list_node(struct http_call *call, struct json *j, struct instance *i)
-{
-    uint64_t alike = http_ids_node_description(call->server->ids, i); /* A node's name takes long to decide. */
-    if (alike != 0 && !insert_hash(open_set(call), alike))
-        return;
-
-    const uint64_t key = open_set(call)->key;
-    const char *node = consul_node_name(call->server, i);
-    if (consul_is_server(call->server, node) || !insert_hash(open_set(call), consul_node_hash(node, key)))
-        return;
-    if (http_ids_node_is_only(call->server->ids, node, alike)) { /* Any of its instances will do. */
-        if (!consul_is_on_reserved_node(call->server, i))
-            write_node(call, j, i, node);
-        return;
-    }
-
-    const struct instance *description = find_node_description(call, node);
-    if (description != NULL)
-        write_node(call, j, description, NULL);
+    struct name_set *listed = open_set(call);
+    if (insert_hash(listed, consul_node_hash(node.name, listed->key)))
+        consul_write_node(j, NULL, s, node.instance, node.name);
+    return true;
 }
 
 static void write_server(struct http_call *call, struct json *j, const struct node_info *node)
 {
-    write_node(call, j, NULL, node->name);
+    if (is_node_selected(call, NULL, node->name))
+        consul_write_node(j, NULL, call->server, NULL, node->name);
 }
 
 static void list_servers(struct http_call *call, struct json *j)
@@ -215,7 +191,7 @@ static void list_servers(struct http_call *call, struct json *j)
 /* GET /v1/catalog/nodes: lists the rollcall servers and then the other nodes. Supports blocking queries. */
 enum http_outcome consul_catalog_nodes(struct http_call *call)
 {
-    static const struct http_list_kind kind = {.bracket = '[', .first = list_servers, .instance = list_node};
+    static const struct http_list_kind kind = {.bracket = '[', .first = list_servers, .other = list_other_node};
     struct http_server *s = call->server;
     struct blocking_index *index = &s->node_index;
     uint64_t revision = s->node_revision;
@@ -260,7 +236,7 @@ static void open_node(struct http_call *call, struct json *j)
     else if (consul_is_server(s, call->args[0]))
         consul_write_node(j, "Node", s, NULL, s->node);
     else
-        consul_write_node(j, "Node", s, find_node_description(call, call->args[0]), NULL);
+        consul_write_node(j, "Node", s, http_ids_find_node(call, call->args[0]), NULL);
     json_open(j, "Services", lists_services_in_array(call) ? '[' : '{');
 }
 
@@ -272,7 +248,7 @@ static void close_services(struct http_call *call, struct json *j)
 /* Returns true for this server, a cluster node, or another node with an instance that the client may read. */
 static bool node_exists(const struct http_call *call, const char *name)
 {
-    return consul_is_server(call->server, name) || find_node_description(call, name) != NULL;
+    return consul_is_server(call->server, name) || http_ids_find_node(call, name) != NULL;
 }
 
 /* GET /v1/catalog/node/NODE and node-services/NODE: responds with a node and its instances. An unknown node yields null

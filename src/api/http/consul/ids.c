@@ -24,6 +24,7 @@
 #include "base/hash.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "base/slots.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
@@ -47,6 +48,7 @@ struct consul_id_entry {
     uint64_t description; /* for ENTRY_NODE; see consul_node_description */
     /* If is_newest, the entries of the ring that have is_hostless set, and the neighbours whose descriptions differ. */
     uint32_t n_hostless, n_differences;
+    uint32_t slot; /* in http_ids.nodes, for the newest ENTRY_NODE */
     uint8_t kind;
     bool is_newest;
     bool is_hostless; /* The instance has no recorded_node. */
@@ -60,6 +62,7 @@ struct removal {
 struct http_ids {
     struct registry *registry;
     struct map by_text, by_instance;
+    struct slots nodes; /* the newest entry of each ENTRY_NODE ring */
     uint64_t key;
 
     struct removal removals[N_REMOVALS]; /* by host_and_id; a collision forgets the older one */
@@ -158,6 +161,9 @@ static void make_newest(struct http_ids *ids, struct consul_id_entry *e, const s
     e->is_newest = true;
     e->n_hostless = former->n_hostless;
     e->n_differences = former->n_differences;
+    e->slot = former->slot;
+    if (e->kind == ENTRY_NODE)
+        ids->nodes.items[e->slot] = e;
     map_insert(&ids->by_text, &e->by_text, e->by_text.hash);
 }
 
@@ -171,6 +177,8 @@ static void insert(struct http_ids *ids, struct consul_id_entry *e)
         map_remove(&ids->by_text, &before->by_text);
         before->is_newest = false;
         list_push(&before->duplicates, &e->duplicates);
+    } else if (e->kind == ENTRY_NODE) {
+        e->slot = slots_add(&ids->nodes, e);
     }
     e->by_text.hash = hash_of(ids, e->kind, e->text);
     make_newest(ids, e, before != NULL ? before : e);
@@ -188,6 +196,8 @@ static void drop(struct http_ids *ids, struct consul_id_entry *e)
         map_remove(&ids->by_text, &e->by_text);
         if (next != NULL)
             make_newest(ids, next, e);
+        else if (e->kind == ENTRY_NODE)
+            slots_remove(&ids->nodes, e->slot);
     }
     list_remove(&e->duplicates);
     map_remove(&ids->by_instance, &e->by_instance);
@@ -260,6 +270,7 @@ void http_ids_free(struct http_ids *ids)
         drop(ids, entry);
     map_fini(&ids->by_text);
     map_fini(&ids->by_instance);
+    slots_fini(&ids->nodes);
     free(ids);
 }
 
@@ -639,11 +650,16 @@ struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node)
     return e != NULL ? e->instance : NULL;
 }
 
+bool http_ids_confirm_node(const struct http_server *s, struct listed_node node)
+{
+    if (strcmp(consul_node_name(s, node.instance), node.name) != 0)
+        return false;
+    return consul_is_external(node.instance) || !consul_is_server(s, node.name);
+}
+
 static bool names_its_node(const struct http_server *s, const struct consul_id_entry *e)
 {
-    if (e->kind != ENTRY_NODE || strcmp(consul_node_name(s, e->instance), e->text) != 0)
-        return false;
-    return consul_is_external(e->instance) || !consul_is_server(s, e->text);
+    return e->kind == ENTRY_NODE && http_ids_confirm_node(s, (struct listed_node){e->instance, e->text});
 }
 
 /* Returns the instance of the first entry from `e` on whose text is the name of its node, or NULL. */
@@ -668,25 +684,6 @@ struct instance *http_ids_node_next(const struct http_server *s, const struct in
     return NULL;
 }
 
-uint64_t http_ids_node_description(const struct http_ids *ids, const struct instance *i)
-{
-    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, hash_of_instance(ids, i))
-        if (e->instance == i && e->kind == ENTRY_NODE)
-            return e->description;
-    return 0;
-}
-
-bool http_ids_node_is_only(const struct http_ids *ids, const char *node, uint64_t description)
-{
-    const struct consul_id_entry *newest = first_entry(ids, ENTRY_NODE, node);
-    return newest != NULL && newest->n_differences == 0 && newest->description == description;
-}
-
-bool http_ids_node_is_uniform(const struct http_ids *ids, const char *node)
-{
-    return is_uniform(first_entry(ids, ENTRY_NODE, node));
-}
-
 const struct instance *http_ids_node_founder(const struct http_server *s, const char *node)
 {
     const struct instance *founder = NULL;
@@ -707,6 +704,48 @@ bool http_is_node_guest(const struct instance *i, const struct instance *founder
     if (spec_meta(i->spec, META_NODE_GUEST) != NULL)
         return true;
     return !consul_is_external(i) && !i->spec->is_by_admin && !spec_same_author(i->spec, founder->spec);
+}
+
+/* Chooses the newest instance that the client may read, and a guest only if there is no other. `newest` may be NULL.
+ * The result has yet to be confirmed. */
+static struct listed_node describe_node(const struct http_call *call, const struct consul_id_entry *newest)
+{
+    const struct http_server *s = call->server;
+    const struct instance *founder = NULL;
+    struct listed_node guest = {.instance = NULL};
+    for (const struct consul_id_entry *e = newest; e != NULL; e = next_entry(e)) {
+        const struct listed_node node = {.instance = e->instance, .name = e->text};
+        if (!http_is_allowed(call, RIGHT_READ, e->instance->service->name) ||
+            consul_is_on_reserved_node(s, e->instance))
+            continue;
+        if (newest->n_differences == 0) /* Any of the instances will do. */
+            return node;
+        if (!names_its_node(s, e))
+            continue;
+
+        if (guest.instance == NULL) {
+            founder = http_ids_node_founder(s, e->text);
+            guest = node;
+        }
+        if (!http_is_node_guest(e->instance, founder))
+            return node;
+    }
+    return guest;
+}
+
+const struct instance *http_ids_find_node(const struct http_call *call, const char *name)
+{
+    struct listed_node node = describe_node(call, first_entry(call->server->ids, ENTRY_NODE, name));
+    return node.instance != NULL && http_ids_confirm_node(call->server, node) ? node.instance : NULL;
+}
+
+bool http_ids_next_node(const struct http_call *call, uint64_t *cursor, struct listed_node *out)
+{
+    const struct slots *nodes = &call->server->ids->nodes;
+    if (*cursor >= nodes->n)
+        return false;
+    *out = describe_node(call, nodes->items[(*cursor)++]);
+    return true;
 }
 
 /* ── ID formatting ── */

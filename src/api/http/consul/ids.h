@@ -51,16 +51,25 @@ struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node)
 struct instance *http_ids_node_instance(const struct http_server *s, const char *node);
 /* Returns the next older instance of the same node, or NULL. */
 struct instance *http_ids_node_next(const struct http_server *s, const struct instance *i);
-/* Returns the instance's consul_node_description under a secret key, or 0 if it records no node. */
-uint64_t http_ids_node_description(const struct http_ids *ids, const struct instance *i);
-/* Returns true if the node has instances, and they all have this result of http_ids_node_description. */
-bool http_ids_node_is_only(const struct http_ids *ids, const char *node, uint64_t description);
-/* Returns true if the node has several instances, and they all describe it alike. */
-bool http_ids_node_is_uniform(const struct http_ids *ids, const char *node);
 /* Returns the instance whose author owns the node's name, or NULL if there are only guests from catalog/register. */
 const struct instance *http_ids_node_founder(const struct http_server *s, const char *node);
 /* Returns true if the instance neither describes its node nor keeps others from using it. */
 bool http_is_node_guest(const struct instance *i, const struct instance *founder);
+
+/* Returns the instance that describes an external node or a host to this client, or NULL if the node does not exist
+ * for it. */
+const struct instance *http_ids_find_node(const struct http_call *call, const char *name);
+
+/* A name that instances have recorded for their node, and the one of them that would describe it. */
+struct listed_node {
+    const struct instance *instance;
+    const char *name;
+};
+/* Sets *out to the next such name, or its instance to NULL, and advances *cursor, which starts at 0 and survives
+ * changes. A name that leaves and returns may be visited twice. Returns false at the end. */
+bool http_ids_next_node(const struct http_call *call, uint64_t *cursor, struct listed_node *out);
+/* Returns true if the instance's node really has that name. This takes longer than a filter. */
+bool http_ids_confirm_node(const struct http_server *s, struct listed_node node);
 
 /* Formats the instance's Consul ServiceID: the one in its metadata, or else SERVICE:ID. Returns `out`. */
 char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX]);

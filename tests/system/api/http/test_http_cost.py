@@ -107,8 +107,10 @@ def test_a_list_costs_little_for_the_instances_that_it_omits(server, tmp_path):
     fill([1])
     cost("health/service/web")  # The first request also resolves symbols.
     one_entry_each = cost("catalog/service/web")
+    nodes = cost("catalog/nodes")
     fill(range(2, 11))
-    assert cost("catalog/nodes") < one_entry_each
+    assert cost("catalog/nodes") < min(one_entry_each, 1.05 * nodes)
+    assert cost("catalog/nodes?filter=Node==none") < 0.5 * nodes
     for path, rejects_all in (("health/service/web", ["Service.Port==99", "Checks.Status==warning"]),
                               ("health/checks/web", ["Status==warning"]), ("catalog/service/web", ["ServicePort==99"])):
         whole = cost(path)
