@@ -199,12 +199,12 @@ int doctor_find_server(struct doctor *d, struct err *e)
         is_connected = rc == 0;
     }
     choose_domain(d);
-    if (is_connected) {
+    if (is_connected)
         choose_address(d, &c);
-        choose_service(d, &c);
-    }
     if (d->requested_name != NULL)
         set_service(d, d->requested_name);
+    else if (is_connected)
+        choose_service(d, &c);
     client_close(&c);
     return rc;
 }
