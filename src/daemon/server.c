@@ -133,11 +133,8 @@ static void each_client(void *arg, access_client_fn *visit, void *visit_arg)
 
 static enum operator_verdict ask_kernel(void *arg, int fd)
 {
-    struct server *s = arg;
-    struct peer_operators operators = s->operators;
-    operators.each_client = each_client;
-    operators.arg = s;
-    return peer_judge(fd, &operators);
+    const struct server *s = arg;
+    return peer_judge(fd, &s->operators);
 }
 
 /* An insecure interface admits the whole network, so it would gain nothing by refusing the users of this host. */
@@ -569,7 +566,7 @@ int server_start(struct server *s, const struct config_source *src, struct input
         .n_workers = count_workers(in->config),
         .upgrade_in.fd = -1,
         .reload_client = -1,
-        .operators.group = PEER_NO_GROUP,
+        .operators = {.group = PEER_NO_GROUP, .each_client = each_client, .arg = s},
         .node.role = &standalone_role,
         .started_ms = clock_mono_ms(),
     };
