@@ -148,7 +148,7 @@ static void add_tag(struct tag_set *tags, const char *tag)
 /* A tag with symbols, such as key=value, is metadata. The drained tag is meant to become empty. */
 static bool is_worth_a_forecast(const char *tag, const char *drained_tag)
 {
-    bool is_host_name = tag_is_name(tag) && strpbrk(tag, TAG_SYMBOLS) == NULL;
+    bool is_host_name = tag_is_name(tag) && !tag_has_symbol(tag);
     bool is_drained = drained_tag != NULL && label_equal(tag, drained_tag);
     return is_host_name && !is_drained;
 }

@@ -44,7 +44,7 @@ static void gather_labels(struct name_listing *l, const struct instance_spec *sp
 {
     char label[LISTED_LABEL_SIZE];
     for (size_t name = LISTED_FIRST_TAG; name < listed_count(spec); name++)
-        if (listed_label(spec, name, label) && strpbrk(label, TAG_SYMBOLS) == NULL)
+        if (listed_label(spec, name, label) && !tag_has_symbol(label))
             offer_label(listed_port(spec, name) != NULL ? &l->ports : &l->tags, label);
 }
 

@@ -305,8 +305,7 @@ static size_t collect_members(const struct format_run *f, const struct catalog_i
         else
             m.original = i->spec->more->tags[name - LISTED_FIRST_TAG];
         /* BIND rejects a zone in which the owner of an address record is not a host name. */
-        bool is_host_name = strpbrk(label, TAG_SYMBOLS) == NULL;
-        if (!is_host_name)
+        if (tag_has_symbol(label))
             continue;
         m.label = xstrdup(label);
         out[n++] = m;

@@ -187,6 +187,11 @@ static bool is_tag_part(const char *label, size_t len)
     return true;
 }
 
+bool tag_has_symbol(const char *tag)
+{
+    return strpbrk(tag, TAG_SYMBOLS) != NULL;
+}
+
 bool tag_is_name(const char *tag)
 {
     if (strnlen(tag, TAG_NAME_MAX + 1) > TAG_NAME_MAX)

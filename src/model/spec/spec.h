@@ -311,6 +311,7 @@ bool tag_is_label(const char *tag);
 /* Returns whether a tag can be queried in DNS: it has at most TAG_NAME_MAX bytes in 1 to TAG_LABELS_MAX labels,
  * separated by dots. A label is up to 63 letters, digits and '_', with '-' and TAG_SYMBOLS allowed inside. */
 bool tag_is_name(const char *tag);
+bool tag_has_symbol(const char *tag); /* Its DNS name is then no host name. */
 /* Like tag_is_name, but no label may begin or end with '_'. A check's `tag=` must be of this form. */
 bool tag_is_plain_name(const char *tag);
 /* Like label_fold, but keeps the '_' at the start of a label, as a query for _mongodb._tcp.db does. `out` must not
