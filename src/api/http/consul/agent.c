@@ -101,9 +101,13 @@ static void list_checks(struct http_call *call, struct json *j, struct instance 
     struct consul_check check;
     if (!consul_is_on_agent(call, i))
         return;
-    for (uint16_t k = 0; consul_check_at(i, consul_own_status(i), k, &check); k++)
-        if (consul_check_passes_filter(call, i, &check))
-            consul_write_check(j, check.id, call, i, &check, 0);
+    for (uint16_t k = 0; consul_check_at(i, consul_own_status(i), k, &check); k++) {
+        char id[HTTP_ID_MAX];
+        if (!consul_check_passes_filter(call, i, &check))
+            continue;
+        json_name(j, consul_check_id(i, &check, id));
+        consul_write_check(j, call, i, &check, 0);
+    }
 }
 
 enum http_outcome consul_agent_checks(struct http_call *call)
@@ -131,7 +135,7 @@ static void write_health_entry(struct json *j, const struct http_call *call, con
     write_service(call, j, "Service", i);
     json_open(j, "Checks", '[');
     for (uint16_t k = 0; consul_check_at(i, consul_own_status(i), k, &check); k++)
-        consul_write_check(j, NULL, call, i, &check, 0);
+        consul_write_check(j, call, i, &check, 0);
     json_close(j, ']');
     json_close(j, '}');
 }

@@ -4,10 +4,16 @@
 #include "api/http/consul/consul.h"
 #include "control/alerts/alerts.h"
 
-#include <stdio.h>
-
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+
+/* What a check's object has beside its status. */
+struct check_texts {
+    char id[HTTP_ID_MAX], name[HTTP_ID_MAX];
+    const char *notes, *output, *type;
+    size_t public_len; /* of `output`; see struct check_output */
+    bool is_remote;    /* Another node runs the check, so this one has no output. */
+};
 
 /* Returns the status to show for check `k`. One without a result takes `overall`, that of the instance. One that only
  * controls a tag always passes, because clients would otherwise drop every instance that lacks the tag. */
@@ -46,16 +52,14 @@ static const char *consul_type_name(enum check_type type)
 }
 
 /* Describes the instance's configured check `k`, as opposed to a synthetic one. `out` borrows from the instance. */
-static void fill_real(const struct instance *i, uint16_t k, enum check_status overall, struct consul_check *out)
+static void fill_real(const struct instance *i, uint16_t k, struct check_texts *out)
 {
     const char *name = spec_check_meta(i->spec, META_CHECKNAME, k);
     const char *notes = spec_check_meta(i->spec, META_NOTES, k);
-    http_check_id(i, k, out->id);
     if (name != NULL)
         CSTR_COPY(out->name, name);
     else
         strcpy(stpcpy(stpcpy(out->name, "Service '"), i->service->name), "' check");
-    out->status = status_at(i, k, overall);
     out->output = output_at(i, k);
     out->public_len = k < instance_n_checks(i) ? i->checks->states[k].public_len : 0;
     bool is_external = spec_external_status(i->spec, k) != CHECK_NONE;
@@ -64,19 +68,20 @@ static void fill_real(const struct instance *i, uint16_t k, enum check_status ov
     out->type = is_external ? "" : consul_type_name(instance_check_spec(i, k)->type);
 }
 
-/* Builds the synthetic critical check for an instance state that the real checks do not explain. */
-static void fill_synthetic(const struct instance *i, struct consul_check *out)
+static bool is_in_maintenance(const struct instance *i)
 {
-    char id[HTTP_ID_MAX];
-    http_service_id(i, id);
-    if (i->drains != 0 || i->verdict.state == STATE_MAINTENANCE) {
-        snprintf(out->id, sizeof(out->id), "_service_maintenance:%.512s", id);
-        snprintf(out->name, sizeof(out->name), "Service Maintenance Mode");
+    return i->drains != 0 || i->verdict.state == STATE_MAINTENANCE;
+}
+
+/* Describes the synthetic critical check for an instance state that the real checks do not explain. */
+static void fill_synthetic(const struct instance *i, struct check_texts *out)
+{
+    if (is_in_maintenance(i)) {
+        strcpy(out->name, "Service Maintenance Mode");
         out->notes = "Maintenance mode is enabled for this service, but no reason was provided.";
         out->type = "maintenance";
     } else {
-        snprintf(out->id, sizeof(out->id), "_service_state:%.512s", id);
-        snprintf(out->name, sizeof(out->name), "Service State");
+        strcpy(out->name, "Service State");
         out->notes = "";
         out->type = "state";
     }
@@ -86,7 +91,6 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
         out->notes = drain_note_reason(instance_drain_note(i));
 
     out->is_remote = false;
-    out->status = CHECK_CRITICAL;
     bool is_doubted = instance_is_healthy(i) && instance_grade(i) == GRADE_DOUBTFUL;
     out->output = is_doubted ? instance_finding_text(i) : instance_state_name(i->verdict.state);
     out->public_len = strlen(out->output);
@@ -108,26 +112,35 @@ static bool needs_synthetic_check(const struct instance *i, enum check_status ov
 bool consul_check_at(const struct instance *i, enum check_status overall, uint16_t k, struct consul_check *out)
 {
     uint16_t n_real = instance_n_check_specs(i);
-    if (k < n_real) {
-        fill_real(i, k, overall, out);
-        return true;
-    }
-    if (k == n_real && needs_synthetic_check(i, overall)) {
-        fill_synthetic(i, out);
-        return true;
-    }
-    return false;
+    *out = (struct consul_check){.index = k, .status = k < n_real ? status_at(i, k, overall) : CHECK_CRITICAL};
+    return k < n_real || (k == n_real && needs_synthetic_check(i, overall));
+}
+
+static bool is_synthetic(const struct instance *i, const struct consul_check *c)
+{
+    return c->index == instance_n_check_specs(i);
+}
+
+char *consul_check_id(const struct instance *i, const struct consul_check *c, char out[HTTP_ID_MAX])
+{
+    if (!is_synthetic(i, c))
+        return http_check_id(i, c->index, out);
+    char service_id[HTTP_ID_MAX];
+    const char *prefix = is_in_maintenance(i) ? "_service_maintenance:" : "_service_state:";
+    cstr_put(stpcpy(out, prefix), http_service_id(i, service_id), CONSUL_ID_MAX);
+    return out;
 }
 
 /* ── JSON ── */
 
-/* Writes the members between Node and Output. */
-static void write_head(struct json *j, const struct consul_check *c)
+/* Writes the members from CheckID to Output. */
+static void write_head(struct json *j, const struct check_texts *texts, enum check_status status)
 {
-    json_text(j, "CheckID", c->id);
-    json_text(j, "Name", c->name);
-    json_text(j, "Status", consul_status(c->status));
-    json_text(j, "Notes", c->notes);
+    json_text(j, "CheckID", texts->id);
+    json_text(j, "Name", texts->name);
+    json_text(j, "Status", consul_status(status));
+    json_text(j, "Notes", texts->notes);
+    json_text(j, "Output", texts->output);
 }
 
 /* Writes the last members of a check, mostly placeholders, and closes its object. */
@@ -144,51 +157,65 @@ static void write_tail(struct json *j, const char *type, uint64_t index)
     json_close(j, '}');
 }
 
-static const char *shown_output(const struct http_call *call, const struct instance *i, const struct consul_check *c,
-                                char buffer[CHECK_OUTPUT_MAX])
+/* `buffer` may receive the output. */
+static void fill_texts(const struct http_call *call, const struct instance *i, const struct consul_check *c,
+                       struct check_texts *out, char buffer[CHECK_OUTPUT_MAX])
 {
-    if (c->is_remote && c->status == CHECK_CRITICAL)
-        return alert_failure_reason(call->server->alert_events, i);
-    if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
-        return check_output_public(c->output, c->public_len, buffer);
-    return c->output;
+    consul_check_id(i, c, out->id);
+    if (is_synthetic(i, c))
+        fill_synthetic(i, out);
+    else
+        fill_real(i, c->index, out);
+
+    if (out->is_remote && c->status == CHECK_CRITICAL)
+        out->output = alert_failure_reason(call->server->alert_events, i);
+    else if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
+        out->output = check_output_public(out->output, out->public_len, buffer);
 }
 
-void consul_write_check(struct json *j, const char *key, const struct http_call *call, const struct instance *i,
+static bool wants_texts(const struct json *j)
+{
+    static const char *const keys[] = {"CheckID", "Name", "Notes", "Output", "Type"};
+    for (size_t k = 0; k < ARRAY_LEN(keys); k++)
+        if (json_is_wanted(j, keys[k]))
+            return true;
+    return false;
+}
+
+void consul_write_check(struct json *j, const struct http_call *call, const struct instance *i,
                         const struct consul_check *c, uint64_t index)
 {
+    static const struct check_texts unwanted = {.notes = NULL};
     char id[HTTP_ID_MAX], output[CHECK_OUTPUT_MAX];
-    if (key != NULL)
-        json_name(j, key);
+    struct check_texts filled;
+    const struct check_texts *texts = &unwanted;
     json_open(j, NULL, '{');
+    if (wants_texts(j)) {
+        fill_texts(call, i, c, &filled, output);
+        texts = &filled;
+    }
+
     if (json_is_wanted(j, "Node"))
         json_text(j, "Node", consul_node_name(call->server, i));
-    write_head(j, c);
-    if (json_is_wanted(j, "Output"))
-        json_text(j, "Output", shown_output(call, i, c, output));
+    write_head(j, texts, c->status);
     if (json_is_wanted(j, "ServiceID"))
         json_text(j, "ServiceID", http_service_id(i, id));
     json_text(j, "ServiceName", i->service->name);
     consul_write_tags(j, "ServiceTags", i);
-    write_tail(j, c->type, index);
+    write_tail(j, texts->type, index);
 }
 
 void consul_write_node_check(struct json *j, const struct http_server *s, const struct instance *i, const char *name,
                              bool is_down)
 {
-    struct consul_check check = {.id = "serfHealth", .name = "Serf Health Status", .notes = ""};
-    if (is_down) {
-        check.status = CHECK_CRITICAL;
-        check.output = "Agent not live or unreachable";
-    } else {
-        check.status = CHECK_PASSING;
-        check.output = "Agent alive and reachable";
-    }
+    static const struct check_texts alive = {
+        .id = "serfHealth", .name = "Serf Health Status", .notes = "", .output = "Agent alive and reachable"};
+    static const struct check_texts down = {
+        .id = "serfHealth", .name = "Serf Health Status", .notes = "", .output = "Agent not live or unreachable"};
     json_open(j, NULL, '{');
     if (json_is_wanted(j, "Node"))
         json_text(j, "Node", name != NULL ? name : consul_node_name(s, i));
-    write_head(j, &check);
-    json_text(j, "Output", check.output);
+    write_head(j, is_down ? &down : &alive, is_down ? CHECK_CRITICAL : CHECK_PASSING);
     json_text(j, "ServiceID", "");
     json_text(j, "ServiceName", "");
     json_open(j, "ServiceTags", '[');

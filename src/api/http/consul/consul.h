@@ -99,18 +99,16 @@ const struct http_route *consul_unsupported_route(const char *path);
 /* ── check.c ── */
 
 struct consul_check {
-    char id[HTTP_ID_MAX], name[HTTP_ID_MAX];
+    uint16_t index; /* among the instance's checks; one past them for the synthetic check */
     enum check_status status;
-    const char *notes, *output, *type;
-    size_t public_len; /* of `output`; see struct check_output */
-    bool is_remote;    /* Another node runs the check, so this one has no output. */
 };
 /* Gets check `k` (zero-based), including a synthetic one for states such as draining. Its status is no worse than
  * `overall`, and some check has that status. Returns false past the end. */
 bool consul_check_at(const struct instance *i, enum check_status overall, uint16_t k, struct consul_check *out);
-/* Writes a check object. `key` is its member name, or NULL inside an array. A client that may not write the service
- * sees only the public part of the output. */
-void consul_write_check(struct json *j, const char *key, const struct http_call *call, const struct instance *i,
+/* Formats the check's CheckID. Returns `out`. */
+char *consul_check_id(const struct instance *i, const struct consul_check *c, char out[HTTP_ID_MAX]);
+/* Writes a check object. A client that may not write the service sees only the public part of the output. */
+void consul_write_check(struct json *j, const struct http_call *call, const struct instance *i,
                         const struct consul_check *c, uint64_t index);
 /* Writes serfHealth, the check with which Consul reports whether a node is alive. The node is called `name` or, if
  * that is NULL, is the one of `i`. */

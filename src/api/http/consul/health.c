@@ -52,7 +52,7 @@ static void write_checks_of_entry(struct http_call *call, struct json *j, const 
     struct consul_check check;
     const enum check_status overall = consul_served_status(call, i);
     for (uint16_t k = 0; consul_check_at(i, overall, k, &check); k++)
-        consul_write_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
+        consul_write_check(j, call, i, &check, http_index(call->server, i->revision));
     json_close(j, ']');
 }
 
@@ -97,7 +97,7 @@ static void write_checks(struct http_call *call, struct json *j, struct instance
     const enum check_status overall = consul_served_status(call, i);
     for (uint16_t k = 0; consul_check_at(i, overall, k, &check); k++)
         if (matches_state(state, check.status) && consul_check_passes_filter(call, i, &check))
-            consul_write_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
+            consul_write_check(j, call, i, &check, http_index(call->server, i->revision));
 }
 
 /* Writes the instance's checks that pass ?filter, if it passes ?node-meta and belongs to the current pass of ?near. */

@@ -158,6 +158,6 @@ bool consul_passes_filter(struct http_call *call, const struct instance *i, cons
 bool consul_check_passes_filter(struct http_call *call, const struct instance *i, const struct consul_check *c)
 {
     if (call->filter != NULL)
-        consul_write_check(http_filter_begin(call->filter), NULL, call, i, c, 0);
+        consul_write_check(http_filter_begin(call->filter), call, i, c, 0);
     return consul_filter_matches(call);
 }
