@@ -10,17 +10,10 @@ import time
 import machine
 import names
 import tools
+from ports import free_port
 
 READY_SECONDS = 30
 ENVIRONMENT = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}  # as docs/performance.md recommends for large registries
-
-
-def free_port():
-    """Returns an unused port, for servers that cannot report an ephemeral one."""
-    with socket.socket(type=socket.SOCK_STREAM) as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
-        tcp.bind(("127.0.0.1", 0))
-        udp.bind(tcp.getsockname())
-        return tcp.getsockname()[1]
 
 
 def leases_that_end_together(count, batch=2000, registrations_per_s=50000):
