@@ -34,7 +34,6 @@ struct format_run {
     struct buf *out;
     /* Flushes and empties `out`, so that a large service is not held as text. May be NULL. */
     void (*spill)(struct format_run *f);
-    size_t n_filtered;    /* zone format: the bytes of `out` that are final */
     struct buf *warnings; /* one line for each item that the format cannot represent */
     size_t n_instances;   /* instances written so far */
     bool has_underscore;  /* zone format: the owner name of an A or AAAA record contains '_' */

@@ -54,25 +54,16 @@ struct zone_group {
 
 /* ── records ── */
 
-/* Removes the new lines that static records hide or replace, and passes on the others. */
+/* Returns false if static records hide the name, or replace its records of this type. */
+static bool is_in_zone(const struct format_run *f, const char *owner, const char *type)
+{
+    return !static_records_hide(&f->statics, owner) && !static_records_have(&f->statics, owner, type);
+}
+
 static void finish_lines(struct format_run *f)
 {
-    const char *line = buf_cstr(f->out) + f->n_filtered;
-    f->out->len = f->n_filtered;
-    while (*line != '\0') {
-        char owner[OWNER_MAX], type[sizeof("CNAME")];
-        size_t len = strcspn(line, "\n") + 1;
-        CSTR_COPY_UNTIL(owner, line, "\t");
-        CSTR_COPY_UNTIL(type, strstr(line, "\tIN\t") + strlen("\tIN\t"), "\t");
-        if (!static_records_hide(&f->statics, owner) && !static_records_have(&f->statics, owner, type)) {
-            memmove(f->out->data + f->out->len, line, len);
-            f->out->len += len;
-        }
-        line += len;
-    }
     if (f->spill != NULL)
         f->spill(f);
-    f->n_filtered = f->out->len;
 }
 
 static int compare_strings(const void *a, const void *b)
@@ -97,10 +88,12 @@ static void write_addresses(struct format_run *f, const char *owner, struct zone
             strcpy(addresses[n_addresses++], address);
     }
 
+    const char *type = is_v6 ? "AAAA" : "A";
+    bool has_records = n_addresses > 0 && is_in_zone(f, owner, type);
     qsort(addresses, n_addresses, sizeof(*addresses), compare_strings);
-    for (size_t i = 0; i < n_addresses; i++)
+    for (size_t i = 0; has_records && i < n_addresses; i++)
         if (i == 0 || strcmp(addresses[i], addresses[i - 1]) != 0)
-            buf_printf(f->out, "%s\tIN\t%s\t%s\n", owner, is_v6 ? "AAAA" : "A", addresses[i]);
+            buf_printf(f->out, "%s\tIN\t%s\t%s\n", owner, type, addresses[i]);
     if (n_addresses > 0 && strchr(owner, '_') != NULL)
         f->has_underscore = true;
     free(addresses);
@@ -121,6 +114,8 @@ static void write_srv(struct format_run *f, const char *owner, struct zone_group
 {
     char id[INSTANCE_ID_MAX + 1];
     struct srv_weights all = {0};
+    if (!is_in_zone(f, owner, "SRV"))
+        return;
     for (size_t i = 0; i < g.n; i++)
         srv_weights_add(&all, g.members[i].instance->srv_weight);
     for (const struct zone_member *m = g.members; m < g.members + g.n; m++) {
@@ -169,7 +164,8 @@ static void write_all(struct format_run *f, const char *parent, struct zone_grou
     bool has_static = static_records_hide(&f->statics, parent) || static_records_have(&f->statics, parent, "") ||
                       static_records_have(&f->statics, owner, "");
     if (!has_standby(g) && !has_static) {
-        buf_printf(f->out, "%s\tIN\tCNAME\t%s\n", owner, parent);
+        if (is_in_zone(f, owner, "CNAME"))
+            buf_printf(f->out, "%s\tIN\tCNAME\t%s\n", owner, parent);
         return;
     }
     write_addresses(f, owner, g, false, LISTED_SRV);
@@ -203,6 +199,8 @@ static void write_characters(struct buf *out, const char *text)
 /* Writes the metadata that the server publishes as a TXT record of "key=value" strings. */
 static void write_txt(struct format_run *f, const char *owner, const struct instance_spec *spec)
 {
+    if (!is_in_zone(f, owner, "TXT"))
+        return;
     buf_printf(f->out, "%s\tIN\tTXT", owner);
     size_t start = f->out->len;
     for (size_t i = 0; i < spec->n_meta; i++) {
@@ -411,7 +409,6 @@ static void service(struct format_run *f, const struct catalog_service *s)
         return;
 
     char lower[FORMAT_TEXT_MAX];
-    f->n_filtered = f->out->len;
     write_named(f, s, s->folded);
     if (strcmp(format_lower(s->name, lower), s->folded) != 0)
         write_named(f, s, lower);
