@@ -351,7 +351,7 @@ static void log_sharing(const struct directory *d, size_t n_left_before)
                   "the server no longer loads any of these files", NULL);
 }
 
-static void on_merged(void *arg, const struct service_file *file, const struct err *e)
+static void on_merged(void *arg, struct service_file *file, const struct err *e)
 {
     if (e != NULL && e->code == ERR_NOMEM) /* from jansson; the instances must not go without their checks */
         exit_out_of_memory();

@@ -10,7 +10,7 @@ struct merge_sink {
     struct buf *warnings; /* receives one line when a check is left without a service */
     /* Called for a file whose checks from other files have changed. If `e` is not NULL, they could not be applied: the
      * file keeps its items, and the next merge tries again. */
-    void (*changed)(void *arg, const struct service_file *file, const struct err *e);
+    void (*changed)(void *arg, struct service_file *file, const struct err *e);
 };
 
 /* Updates the items and commands of `files`, which are the last valid contents of a whole directory in name order. Call

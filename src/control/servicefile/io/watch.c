@@ -1,8 +1,7 @@
 /* Reads and watches the directory of service files.
  *
- * inotify events are debounced into one call of `changed`. The caller then rereads all files
- * and detects changes by content. Events therefore need no interpretation, a queue overflow loses nothing, and a
- * symlink swap (Kubernetes) is like any other change.
+ * inotify events are debounced into one call of `changed`. The caller then looks at all files, not only those that the
+ * events name. A queue overflow therefore loses nothing, and a symlink swap (Kubernetes) is like any other change.
  *
  * The parent directory is watched too, because the directory may be deleted, renamed or created later. Both watches are
  * renewed before each scan. A file read while it is being written fails to parse, and is read again when the writer
@@ -26,6 +25,7 @@
 #include "base/array.h"
 #include "base/buf.h"
 #include "base/hash.h"
+#include "base/io/clock.h"
 #include "base/io/file.h"
 #include "base/io/timer.h"
 #include "base/list.h"
@@ -87,6 +87,7 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
         return each(arg, &f);
     }
 
+    uint64_t opened_us = clock_wall_us();
     int fd = openat(dir, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
     if (fd < 0 && errno == ENOENT)
         return ERR_NOTFOUND;
@@ -104,6 +105,7 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
     } else {
         f.text = text.len > 0 ? (const char *)text.data : "";
         f.len = text.len;
+        f.stamp = file_stamp_at_read(&f.stat, opened_us);
         struct stat entry;
         bool is_listed = fstatat(dir, name, &entry, AT_SYMLINK_NOFOLLOW) == 0;
         f.is_link = !is_listed || entry.st_ino != f.stat.st_ino; /* It may have been swapped since it was opened. */
@@ -112,6 +114,15 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
     rc = each(arg, &f);
     buf_fini(&text);
     return rc;
+}
+
+static int visit_if_changed(int dir, const char *name, const struct file_stamps *known, services_file_fn *each,
+                            void *arg)
+{
+    uint64_t stamp = known != NULL ? file_stamps_get(known, name) : 0;
+    if (stamp == 0 || !file_has_stamp(dir, name, stamp))
+        return visit_file(dir, name, each, arg);
+    return each(arg, &(struct services_file){.name = name, .stamp = stamp, .is_unchanged = true});
 }
 
 static int refuse_file(const char *name, services_file_fn *each, void *arg)
@@ -161,7 +172,8 @@ static int directory_error(const char *path, struct err *e)
     return err_set(e, errno == ENOENT ? ERR_NOTFOUND : ERR_IO, "%.180s: %s", path, strerror(errno));
 }
 
-int services_dir_read(const char *path, services_file_fn *each, void *arg, struct err *e)
+int services_dir_read_changes(const char *path, const struct file_stamps *known, services_file_fn *each, void *arg,
+                              struct err *e)
 {
     int dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (dir < 0)
@@ -179,7 +191,7 @@ int services_dir_read(const char *path, services_file_fn *each, void *arg, struc
     for (int i = 0; i < n; i++) {
         const char *name = names[i]->d_name;
         if (rc == 0)
-            rc = i < SERVICES_FILES_MAX ? visit_file(dir, name, each, arg) : refuse_file(name, each, arg);
+            rc = i < SERVICES_FILES_MAX ? visit_if_changed(dir, name, known, each, arg) : refuse_file(name, each, arg);
         if (rc == ERR_NOTFOUND)
             rc = 0;
         free(names[i]);
@@ -188,6 +200,11 @@ int services_dir_read(const char *path, services_file_fn *each, void *arg, struc
     free(names);
     close(dir);
     return rc;
+}
+
+int services_dir_read(const char *path, services_file_fn *each, void *arg, struct err *e)
+{
+    return services_dir_read_changes(path, NULL, each, arg, e);
 }
 
 int services_dir_read_file(const char *path, const char *name, services_file_fn *each, void *arg)
@@ -321,6 +338,17 @@ static bool is_relevant(const struct services_watch *w, const struct inotify_eve
     return !is_new_entry || is_created_complete(w, ev->name);
 }
 
+static void report_write(const struct services_watch *w, const struct inotify_event *ev)
+{
+    if (w->callbacks.written == NULL)
+        return;
+    bool is_write_of_entry = (ev->mask & IN_CLOSE_WRITE) != 0 && ev->len > 0;
+    if ((ev->mask & IN_Q_OVERFLOW) != 0)
+        w->callbacks.written(w->callbacks.arg, NULL);
+    else if (is_write_of_entry)
+        w->callbacks.written(w->callbacks.arg, ev->name);
+}
+
 /* Reads all pending inotify events, and schedules a rescan if any of them is relevant. */
 static void on_inotify(struct ev_loop *loop, struct ev_io *io, int events)
 {
@@ -336,6 +364,7 @@ static void on_inotify(struct ev_loop *loop, struct ev_io *io, int events)
             break;
         for (ssize_t at = 0; at < n;) {
             const struct inotify_event *ev = (const struct inotify_event *)(const void *)(buffer.bytes + at);
+            report_write(w, ev);
             has_changed = has_changed || is_relevant(w, ev);
             at += (ssize_t)(sizeof(*ev) + ev->len);
         }

@@ -8,10 +8,12 @@
 #include <ev.h>
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 #include <sys/stat.h>
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "control/servicefile/io/stamps.h"
 
 #define SERVICES_FILES_MAX   65536
 #define SERVICE_FILE_MAX_MIB 4 /* about 40,000 instances */
@@ -22,7 +24,9 @@ struct services_file {
     size_t len;
     struct stat stat; /* of the file that `text` was read from */
     struct err error; /* why the file is unreadable */
+    uint64_t stamp;   /* see stamps.h; 0 if the file has none */
     bool is_link;
+    bool is_unchanged; /* It still has its known stamp, and was not read. Only `name` and `stamp` are set. */
 };
 /* Replaces a parser's error about `f` by one that quotes nothing, if `f` is a link to some other kind of file. Whoever
  * has created the link may not be allowed to read that. */
@@ -35,6 +39,9 @@ typedef int services_file_fn(void *arg, const struct services_file *f);
  * and is returned. Otherwise returns 0, ERR_NOTFOUND if the directory does not exist, or ERR_IO if it cannot be
  * listed. */
 int services_dir_read(const char *path, services_file_fn *each, void *arg, struct err *e) MUST_CHECK;
+/* Like services_dir_read, but does not read a file that still has its stamp in `known`. */
+int services_dir_read_changes(const char *path, const struct file_stamps *known, services_file_fn *each, void *arg,
+                              struct err *e) MUST_CHECK;
 /* Like services_dir_read, for the one file whose `name` that function has given. */
 int services_dir_read_file(const char *path, const char *name, services_file_fn *each, void *arg) MUST_CHECK;
 /* Returns whether the directory's service files are small enough to apply in a few milliseconds. A directory that
@@ -55,6 +62,8 @@ struct services_watch;
 struct services_watch_callbacks {
     void *arg;
     void (*changed)(void *arg);
+    /* Optional. Called before `changed` for each entry that was written, or with NULL if events were lost. */
+    void (*written)(void *arg, const char *name);
 };
 /* Creates a watch, which is idle until services_watch_set. */
 struct services_watch *services_watch_new(struct ev_loop *loop, const struct services_watch_callbacks *callbacks);

@@ -1,6 +1,8 @@
 """Service files: changes take effect promptly, and invalid files are logged without affecting the registry."""
 
 import json
+import mmap
+import os
 import shutil
 import signal
 import subprocess
@@ -206,6 +208,46 @@ def test_kubernetes_volume_swap(site):
     (s.services / "..tmp").rename(s.services / "..data")
     shutil.rmtree(s.services / "..1")
     wait_for(s, "web", ["10.0.0.2"])
+
+
+def scan(s):
+    """Returns after a scan that has begun since the call."""
+    name = f"scan-{len(os.listdir(s.services))}"
+    put(s.services / f"{name}.json", text(**{name: [A]}))
+    wait_for(s, name, ["10.0.0.5"])
+
+
+@pytest.mark.parametrize("link", [os.symlink, os.link])
+def test_scan_finds_an_edit_through_a_link_that_keeps_size_and_time(site, tmp_path, link):
+    target = tmp_path / "target"
+    target.write_text(text(web=["10.0.0.1:80"]))
+    before = target.stat()
+    s = site()
+    link(target, s.services / "web.json")
+    scan(s)
+    target.write_text(text(web=["10.0.0.2:80"]))
+    os.utime(target, ns=(before.st_atime_ns, before.st_mtime_ns))
+    scan(s)
+    assert addresses(s, "web") == ["10.0.0.2"]
+
+
+def test_edit_through_a_memory_mapping_takes_effect(site):
+    """Only the first write to a page changes the times of the file."""
+    s = site({"web.json": text(web=["10.0.0.1:80"])})
+    with open(s.services / "web.json", "r+b") as f, mmap.mmap(f.fileno(), 0) as mapping:
+        mapping[:] = text(web=["10.0.0.2:80"]).encode()
+        scan(s)
+        mapping[:] = text(web=["10.0.0.3:80"]).encode()
+    wait_for(s, "web", ["10.0.0.3"])
+
+
+def test_files_that_swap_their_names_are_read_again(site):
+    s = site({"a.json": text(web=["10.0.0.1:80"]), "b.json": text(db=["10.0.0.2:80"])})
+    scan(s)
+    for old, new in ("a.json", ".other"), ("b.json", "a.json"), (".other", "b.json"):
+        (s.services / old).rename(s.services / new)
+    wait_until(lambda: [i["file"] for name in ("web", "db") for i in listed(s, name).values()] == ["b.json", "a.json"],
+               what="the instances have their new files")
 
 
 def test_unreadable_file_keeps_its_last_valid_contents(site):

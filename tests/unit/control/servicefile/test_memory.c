@@ -46,7 +46,7 @@ static void parsing_leaks_nothing(void **state)
     expect_no_leak(bad, ERR_BADARG);
 }
 
-static void count_change(void *count, const struct service_file *file, const struct err *e)
+static void count_change(void *count, struct service_file *file, const struct err *e)
 {
     if (e == NULL)
         ++*(unsigned *)count;

@@ -263,6 +263,35 @@ static void large_update_takes_steps_and_adds_first(void **state)
     assert_string_equal(buf_cstr(&f->out), "-web/b767 ");
 }
 
+static void unchanged_file_gives_up_and_regains_an_instance(void **state)
+{
+    struct fixture *f = *state;
+    put(f, "m.json", "web/a:1 web/b:2");
+    expect(f, "+web/a:1(m.json) +web/b:2(m.json) ");
+    put(f, "a.json", "web/a:3");
+    apply(f);
+    assert_non_null(strstr(buf_cstr(&f->out), "+web/a:3(a.json) "));
+    buf_reset(&f->out);
+    expect_counts(f, 2, 1, 2);
+    put(f, "a.json", "");
+    expect(f, "+web/a:1(m.json) ");
+    expect_counts(f, 2, 0, 2);
+}
+
+static void instance_kept_for_a_failed_move_goes_with_its_last_definition(void **state)
+{
+    struct fixture *f = *state;
+    put(f, "a.json", "web/a:1");
+    expect(f, "+web/a:1(a.json) ");
+    strcpy(f->rejected, "web");
+    put(f, "a.json", "");
+    put(f, "b.json", "web/a:2");
+    expect(f, "!b.json:1: cannot be ");
+    put(f, "b.json", "");
+    expect(f, "-web/a ");
+    expect_counts(f, 2, 0, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -274,6 +303,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(conflict_is_resolved_within_one_apply, setup, teardown),
         cmocka_unit_test_setup_teardown(deleted_file_is_not_a_fallback, setup, teardown),
         cmocka_unit_test_setup_teardown(large_update_takes_steps_and_adds_first, setup, teardown),
+        cmocka_unit_test_setup_teardown(unchanged_file_gives_up_and_regains_an_instance, setup, teardown),
+        cmocka_unit_test_setup_teardown(instance_kept_for_a_failed_move_goes_with_its_last_definition, setup, teardown),
     };
     return cmocka_run_group_tests_name("reconcile", tests, NULL, NULL);
 }
