@@ -126,10 +126,10 @@ def test_readme_after_the_installation(server, tmp_path):
         site.write(f"{site.host.etc}/rollcalld.conf", "")
         site.host.run("id rollcall || useradd --system --no-log-init rollcall; systemctl start rollcalld")
         site.host.run(guide.take("sudo rollcall resolver enable").removeprefix("sudo "))
-        for _ in "ab":
-            register = guide.take("sudo rollcall register").removeprefix("sudo ")
-            terminal.run(f"! {register}", "... use sudo ...")
-            site.host.run(register)
+        for verb in "register", "register", "set", "register":
+            command = guide.take(f"sudo rollcall {verb}").removeprefix("sudo ")
+            terminal.run(f"! {command}", "... use sudo ...")
+            site.host.run(command)
         guide.finish()
 
 
