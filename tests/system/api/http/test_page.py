@@ -834,15 +834,17 @@ def test_readme_screenshot(page, tmp_path):
     for net, name in enumerate([*others, "user_service"]):
         for i in range(1, 5 if name == "user_service" else 4):
             one = f"{name.replace('_', '-')}-{i}"
-            page.call("REGISTER", name, f"10.0.{net}.{i}", 8080, "ID", one, "CHECK", "ttl 1h")
+            page.call("REGISTER", name, f"10.0.{net}.{i}", 8080, "ID", one, "CHECK", "ttl 1h", "TAG", f"v{1 + i // 3}")
             page.call("REPORT", name, one, "PASSING", "200 OK, 2 ms")
     page.call("REPORT", "user_service", "user-service-3", "CRITICAL", "connect to 10.0.8.3:8080: Connection refused")
-    page.call("DRAIN", "mailer", "mailer-1")
+    page.call("DRAIN", "mailer", "mailer-1", "REASON", "new disk")
+    page.call("GROUP", "checkout", "TAG", "v2", "SHARE", 10, "REASON", "new payment form")
     page.call("REGISTER", "reports", "10.0.13.1", 8080, "ID", "reports-1", "TTL", "1s")
     b.wait(lambda: "reports\ndown" in rows(b))
     b.wait(lambda: len(problems(b)) == 3 and all(b.texts(".reason")) and "Connection refused" in problems(b)[1])
+    b.wait(lambda: "new payment form" in b.run("return document.body.innerText"))
     picture = os.environ.get("ROLLCALL_PICTURE", str(tmp_path / "page.png"))
-    b.resize(1200, 480)
+    b.resize(1200, 560)
     b.screenshot(picture)
     b.resize(1280, 800)
     assert os.path.getsize(picture) > 20_000
