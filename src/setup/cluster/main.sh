@@ -34,7 +34,8 @@ options:
       --days N                  init, invite, replace, renew: lifetime of the certificates (default: that of the CA)
       --resolver                init, join, refresh: also run rollcall resolver enable
       --verify NAME             with --resolver: a name that must still resolve; repeatable
-      --purge                   remove: also delete the permanent instances, overrides and silences of the host
+      --purge                   remove: also delete the permanent instances, drains, shares, overrides and
+                                silences of the host
       --force                   remove, leave, ca: skip the checks that depend on other hosts
                                 leave: also edit a resolv.conf that another program manages
                                 join: accept an invitation that is older than what this host has
