@@ -232,7 +232,7 @@ def test_registering_under_a_new_name(terminal):
     for name, port in ("cart", 8081), ("basket", 8081), ("alias", 80):
         terminal.wait(f"dig @127.0.0.1 +short {name}.service.local SRV", f"0 1 {port} ...")
 
-    terminal.run(guide.take("rollcall queries --callers"), "127.0.0.1 ...")
+    terminal.run(guide.take("rollcall queries --callers"), "CLIENT HOST LAST QUERY 127.0.0.1 ...")
     terminal.start(guide.take("sudo rollcall queries"))
     terminal.wait("dig @127.0.0.1 cart.service.local && grep cart.service.local job")
     terminal.stop()
@@ -436,11 +436,14 @@ def test_operations_monitoring(terminal):
     terminal.run("rollcall register web 10.0.0.2 80 --id b --ttl 0 --check 'ttl 1h'")
     terminal.run("rollcall report web b passing && rollcall report web b critical 'disk full'")
     terminal.run("rollcall register web 10.0.0.3 80 --id c --ttl 1s")
+    first_event = guide.take("2026").splitlines()[0]
     create_token = guide.take("sudo rollcall token create")
     terminal.write("/etc/rollcall/rollcalld.conf", guide.take("[http]"))
     terminal.run("systemctl reload rollcalld")
     terminal.run(f"{request} --fail")
     terminal.run("rollcall token create ops admin --yes >ops.token && export ROLLCALL_TOKEN_FILE=ops.token")
+    terminal.run("rollcall register db 10.0.0.5 5432 --id a && rollcall set db a --weight 5")
+    terminal.run("rollcall events | sed s/127.0.0.1/10.0.0.9/", f"... {first_event} ...")
     terminal.run(f"{create_token} >laptop.token")
     terminal.run(f'! {request} --fail && {request} --fail -H "X-Consul-Token: $(cat laptop.token)"')
 
@@ -486,12 +489,6 @@ def test_operations(terminal):
     serves(terminal, "web", regular.removeprefix("10.0.0.5"))
     guide.run("sudo rollcall drain --host")
     serves(terminal, "web", regular)
-    guide.run("rollcall events")
-
-    terminal.run("rollcall token create ops admin --yes >ops.token && export ROLLCALL_TOKEN_FILE=ops.token")
-    terminal.run("rollcall register web 10.0.0.7 80 --id a && rollcall set web a --weight 5")
-    terminal.run("rollcall drain --host 10.0.0.5 --reason disk")
-    terminal.run("rollcall events | sed s/127.0.0.1/10.0.0.9/", f"... {guide.take('2026')} ...")
     guide.finish()
 
 
