@@ -11,8 +11,6 @@
 #define STEP_COST    2  /* for one test to look at one member */
 #define REGEX_COST   64 /* for each byte, with the slowest regular expressions */
 
-#define FOR_EACH_TEST(t, f) for (struct filter_test *t = (f)->tests; t < (f)->tests + (f)->n_tests; t++)
-
 /* ── the result of one test ── */
 
 /* Applies the operator to a string, without its negation. */
@@ -106,9 +104,9 @@ static const char *as_shown(struct http_filter *f, const char *text)
 static bool wants(struct json_visitor *v, const char *key)
 {
     const struct http_filter *f = CONTAINER_OF(v, struct http_filter, visitor);
-    FOR_EACH_TEST(t, f)
-    if (is_on_path(f, t, key) || is_at_item(f, t))
-        return true;
+    for (struct filter_test *t = f->tests; t < f->tests + f->n_tests; t++)
+        if (is_on_path(f, t, key) || is_at_item(f, t))
+            return true;
     return false;
 }
 
@@ -116,21 +114,18 @@ static void on_open(struct json_visitor *v, const char *key)
 {
     struct http_filter *f = CONTAINER_OF(v, struct http_filter, visitor);
     f->cost += STEP_COST * f->n_tests;
-    FOR_EACH_TEST(t, f)
-    {
+    for (struct filter_test *t = f->tests; t < f->tests + f->n_tests; t++)
         if (is_at_item(f, t))
             record_item(t, key);
         else if (is_on_path(f, t, key))
             t->progress.n_entered++;
-    }
     f->depth++;
 }
 
 static void on_close(struct json_visitor *v)
 {
     struct http_filter *f = CONTAINER_OF(v, struct http_filter, visitor);
-    FOR_EACH_TEST(t, f)
-    {
+    for (struct filter_test *t = f->tests; t < f->tests + f->n_tests; t++) {
         if (is_at_item(f, t))
             record_value(f, t, NULL, 0);
         if (t->progress.n_entered == f->depth)
@@ -143,8 +138,7 @@ static void on_scalar(struct json_visitor *v, const char *key, const char *text,
 {
     struct http_filter *f = CONTAINER_OF(v, struct http_filter, visitor);
     f->cost += STEP_COST * f->n_tests;
-    FOR_EACH_TEST(t, f)
-    {
+    for (struct filter_test *t = f->tests; t < f->tests + f->n_tests; t++) {
         bool is_last_step = f->depth + 1 == t->path_len;
         if (is_at_item(f, t))
             record_item(t, as_shown(f, key != NULL ? key : text));
@@ -155,8 +149,8 @@ static void on_scalar(struct json_visitor *v, const char *key, const char *text,
 
 struct json *http_filter_begin(struct http_filter *f)
 {
-    FOR_EACH_TEST(t, f)
-    t->progress = (struct test_progress){.n_entered = 0};
+    for (struct filter_test *t = f->tests; t < f->tests + f->n_tests; t++)
+        t->progress = (struct test_progress){.n_entered = 0};
     f->cost = ELEMENT_COST;
     f->visitor = (struct json_visitor){.wants = wants, .open = on_open, .close = on_close, .scalar = on_scalar};
     f->writer = json_visit(&f->visitor);
