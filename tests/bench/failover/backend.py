@@ -46,6 +46,7 @@ async def main(address, certificate, key, http_port):
     await listen(greeter.http, address, int(http_port))
     await listen(greeter.http, address, 443, tls)
     await listen(greeter.postgres, address, 5432)
+    await listen(greeter.http, address, 8080)  # for the service without a check
     server = start_grpc(address)
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, server.stop, GRACE_S)
     print("ready", flush=True)

@@ -8,7 +8,7 @@ import report
 
 from . import watcher
 from .clients import CLIENTS, DIRECT
-from .systems import CLUSTER, CLUSTER_AGENT, CONSUL_INTERVALS, GRPC, HTTP, HTTPS, OURS, OURS_AGENT, TCP
+from .systems import CLUSTER, CLUSTER_AGENT, CONSUL_INTERVALS, GRPC, HTTP, HTTPS, NO_CHECK, OURS, OURS_AGENT, TCP
 from .trial import ADD, CRASH, DEAD_HOST, HANG, NEVER, RETURN, STOP
 
 END_S = 3  # A failure this close to the end of a trial shows only that the failures went on.
@@ -18,8 +18,9 @@ EVENT_TITLES = {CRASH: "Crash", HANG: "Hang", DEAD_HOST: "Dead host", STOP: "Pla
 LAYOUTS = (OURS, OURS_AGENT, CLUSTER, CLUSTER_AGENT)
 # The rows of the DNS table: (event, check, the goal in seconds for each of the LAYOUTS, if there is one).
 DNS_ROWS = (*((CRASH, check, (0.5,) * 4) for check in (HTTP, HTTPS, GRPC)), (CRASH, TCP, (2.5,) * 4),
-            (HANG, HTTP, ()),
+            (CRASH, NO_CHECK, (15,) * 4), (HANG, HTTP, ()),
             *((DEAD_HOST, check, (6, 2.5, 8, 3.5)) for check in (HTTP, HTTPS, GRPC, TCP)),
+            (DEAD_HOST, NO_CHECK, (15,) * 4),
             *((RETURN, check, (3,) * 4) for check in (HTTP, HTTPS, GRPC, TCP)),
             (STOP, HTTP, ()), (ADD, HTTP, ()))
 CHART_PANELS = {(CRASH, HTTP): "Crash, HTTP check: time in DNS", (CRASH, TCP): "Crash, TCP check: time in DNS",

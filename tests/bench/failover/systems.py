@@ -1,6 +1,6 @@
 """The service discovery systems that watch the backends at the same time.
 
-A system has one service for each type of check. It offers the same operations as the others:
+A system has one service for each type of check, and one without. It offers the same operations as the others:
 
     register(host, check, is_new)   `is_new` is true if the registration is the event of the trial; a port may follow
     deregister(host)                removes an instance with an HTTP check
@@ -21,7 +21,8 @@ from .network import start_logged
 OURS, CLUSTER = "rollcall", "rollcall cluster"
 OURS_AGENT, CLUSTER_AGENT = f"{OURS}, agent", f"{CLUSTER}, agent"
 CONSUL_INTERVALS = {"Consul 10 s": "10s", "Consul 2 s": "2s"}
-HTTP, HTTPS, GRPC, TCP = CHECKS = ("HTTP", "HTTPS", "gRPC", "TCP")
+HTTP, HTTPS, GRPC, TCP, NO_CHECK = CHECKS = ("HTTP", "HTTPS", "gRPC", "TCP", "no")  # Each precedes "check" in titles.
+UNCHECKED_PORT = 8080
 
 
 class Rollcall:
@@ -60,8 +61,11 @@ class Rollcall:
             return self.nodes[host].call(*words)
 
     def register(self, host, check, is_new, port=80):
-        self.call(host, "REGISTER", check.lower(), host.address, port, "ID", host.number, "TTL", "1h",
-                  "CHECK", self.SPECS[check].format(port=port))
+        if check == NO_CHECK:
+            port, options = UNCHECKED_PORT, ()
+        else:
+            options = "CHECK", self.SPECS[check].format(port=port)
+        self.call(host, "REGISTER", check.lower(), host.address, port, "ID", host.number, "TTL", "1h", *options)
 
     def deregister(self, host):
         self.call(host, "DEREGISTER", HTTP.lower(), host.number)
@@ -108,7 +112,10 @@ class RollcallAgents:
         return host.directory / f"services-{len(self.name_servers)}"
 
     def register(self, host, check, is_new, port=80):
-        self.write(host, {"name": self.service(check), "port": port, "check": Rollcall.SPECS[check].format(port=port)})
+        service = {"name": self.service(check), "port": UNCHECKED_PORT}
+        if check != NO_CHECK:
+            service |= {"port": port, "check": Rollcall.SPECS[check].format(port=port)}
+        self.write(host, service)
 
     def write(self, host, service):
         draft = self.directory(host) / ".draft"
@@ -184,6 +191,12 @@ class Consul:
         return f"{check.lower()}{self.interval}"
 
     def register(self, host, check, is_new, port=80):
+        service = {"Name": self.service(check), "Address": host.address, "Port": UNCHECKED_PORT}
+        if check != NO_CHECK:
+            service |= {"Port": port, "Check": self.definition(host, check, is_new, port)}
+        self.agents.request(host, "PUT", "agent/service/register", json.dumps(service).encode())
+
+    def definition(self, host, check, is_new, port):
         targets = {HTTP: {"HTTP": f"http://{host.address}:{port}/"},
                    HTTPS: {"HTTP": f"https://{host.address}/", "TLSSkipVerify": True},
                    GRPC: {"GRPC": f"{host.address}:50051"},
@@ -192,8 +205,7 @@ class Consul:
         if not is_new:
             # Waiting for the first probe would put the event at the same point of the interval in every trial.
             definition["Status"] = "passing"
-        service = {"Name": self.service(check), "Address": host.address, "Port": port, "Check": definition}
-        self.agents.request(host, "PUT", "agent/service/register", json.dumps(service).encode())
+        return definition
 
     def deregister(self, host):
         self.agents.request(host, "PUT", f"agent/service/deregister/{self.service(HTTP)}")
