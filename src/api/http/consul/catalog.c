@@ -177,6 +177,18 @@ static bool list_other_node(struct http_call *call, struct json *j, uint64_t *cu
     return true;
 }
 
+/* Writes the node of an instance, unless an earlier one has led to it. */
+static void list_node_of(struct http_call *call, struct json *j, struct instance *i)
+{
+    uint64_t cursors[HTTP_IDS_NODES_MAX];
+    size_t n = http_ids_node_cursors(call->server->ids, i, cursors);
+    for (size_t k = 0; k < n; k++) {
+        struct name_set *visited = open_set(call);
+        if (insert_hash(visited, hash_bytes(&cursors[k], sizeof(cursors[k]), ~visited->key)))
+            list_other_node(call, j, &cursors[k]);
+    }
+}
+
 static void write_server(struct http_call *call, struct json *j, const struct node_info *node)
 {
     if (is_node_selected(call, NULL, node->name))
@@ -191,17 +203,20 @@ static void list_servers(struct http_call *call, struct json *j)
 /* GET /v1/catalog/nodes: lists the rollcall servers and then the other nodes. Supports blocking queries. */
 enum http_outcome consul_catalog_nodes(struct http_call *call)
 {
-    static const struct http_list_kind kind = {.bracket = '[', .first = list_servers, .other = list_other_node};
+    static const struct http_list_kind all = {.bracket = '[', .first = list_servers, .other = list_other_node};
+    static const struct http_list_kind some = {.bracket = '[', .first = list_servers, .instance = list_node_of};
+    const struct http_list_kind *kind = &all;
     struct http_server *s = call->server;
     struct blocking_index *index = &s->node_index;
     uint64_t revision = s->node_revision;
     if (!http_is_allowed(call, RIGHT_READ, NULL)) { /* Any instance may be the first or last that it sees on a node. */
+        kind = &some;                               /* Its few services are quicker to search than all nodes. */
         index = &s->some_nodes_index;
         revision = MAX(revision, s->catalog_revision);
     }
     if (s->nodes != NULL)
         revision = MAX(revision, s->nodes->revision);
-    return consul_list_when_changed(call, TOPIC_CATALOG, http_current_index(s, index, revision), &kind);
+    return consul_list_when_changed(call, TOPIC_CATALOG, http_current_index(s, index, revision), kind);
 }
 
 /* catalog/node-services has an array of services where catalog/node has an object. */

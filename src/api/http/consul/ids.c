@@ -748,6 +748,15 @@ bool http_ids_next_node(const struct http_call *call, uint64_t *cursor, struct l
     return true;
 }
 
+size_t http_ids_node_cursors(const struct http_ids *ids, const struct instance *i, uint64_t out[HTTP_IDS_NODES_MAX])
+{
+    size_t n = 0;
+    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, hash_of_instance(ids, i))
+        if (e->instance == i && e->kind == ENTRY_NODE)
+            out[n++] = newest_of(ids, e)->slot;
+    return n;
+}
+
 /* ── ID formatting ── */
 
 char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX])

@@ -68,6 +68,10 @@ struct listed_node {
 /* Sets *out to the next such name, or its instance to NULL, and advances *cursor, which starts at 0 and survives
  * changes. A name that leaves and returns may be visited twice. Returns false at the end. */
 bool http_ids_next_node(const struct http_call *call, uint64_t *cursor, struct listed_node *out);
+#define HTTP_IDS_NODES_MAX 2
+/* Stores the cursors at which http_ids_next_node visits the names that the instance has recorded. Returns their
+ * number. */
+size_t http_ids_node_cursors(const struct http_ids *ids, const struct instance *i, uint64_t out[HTTP_IDS_NODES_MAX]);
 /* Returns true if the instance's node really has that name. This takes longer than a filter. */
 bool http_ids_confirm_node(const struct http_server *s, struct listed_node node);
 

@@ -28,10 +28,11 @@ def assert_parts_agree(s):
     for node in ADDRESSES + NAMES:
         assert [c for c in read(s, f"health/node/{node}", ROOT)[1] if c["ServiceID"]] == \
             [c for c in checks if c["Node"].lower() == node.lower()]
-    in_use = {entry["Node"].lower() for name in read(s, "catalog/services", ROOT)[1]
-              for entry in read(s, f"catalog/service/{name}", ROOT)[1]}
-    server, *others = (node["Node"].lower() for node in read(s, "catalog/nodes", ROOT)[1])
-    assert sorted(others) == sorted(in_use - {server})
+    for token in ROOT, DB:
+        in_use = {entry["Node"].lower() for name in read(s, "catalog/services", token)[1]
+                  for entry in read(s, f"catalog/service/{name}", token)[1]}
+        server, *others = (node["Node"].lower() for node in read(s, "catalog/nodes", token)[1])
+        assert sorted(others) == sorted(in_use - {server})
     instances = read(s, "instances", ROOT)[1]
     for host in ADDRESSES:
         assert [(i["service"], i["id"]) for i in read(s, f"host-instances/{host}", ROOT)[1]] == \

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from consul_hosts import TTL
-from consul_watch import Watch
+from consul_watch import Watch, read
 from http_client import count, http_request
 from instruction_count import Counter
 from waiting import wait_until
@@ -116,3 +116,25 @@ def test_a_list_costs_little_for_the_instances_that_it_omits(server, tmp_path):
         whole = cost(path)
         for expression in rejects_all:
             assert cost(f"{path}?filter={expression}") < 0.5 * whole, expression
+
+
+def test_a_narrow_token_pays_nothing_for_the_nodes_that_it_cannot_see(server, tmp_path):
+    (tmp_path / "tokens").write_text("root root-12345678 admin\ndb db-123456789 read=db\n")
+    (tmp_path / "tokens").chmod(0o600)
+    counted = Counter(tmp_path)
+    s = counted.start(server, options={"access.tokens": tmp_path / "tokens"})
+    counted.client.call("AUTH", "root-12345678")
+
+    def fill(service, hosts):
+        for host in hosts:
+            counted.client.call("REGISTER", service, address(host), 0, "HOST_NAME", f"host{host}")
+
+    def fetch():
+        assert len(read(s, "catalog/nodes", "db-123456789")[1]) == 2
+
+    fill("db", [0])
+    fill("web", [1])
+    fetch()
+    few = counted.of_server(fetch)
+    fill("web", range(2, 1000))
+    assert counted.of_server(fetch) < 1.2 * few
