@@ -18,6 +18,8 @@ enum syn_reply syn_reply_of(const struct probe_result *result)
         return REPLY_TO_SYN_RESET;
     if (result->is_rejected)
         return REPLY_TO_SYN_REJECTED;
+    if (result->is_denied)
+        return REPLY_TO_SYN_DENIED;
     return result->kind == FAILURE_TIMEOUT && !result->is_unroutable ? REPLY_TO_SYN_NONE : REPLY_TO_SYN_BARRED;
 }
 
@@ -181,7 +183,8 @@ struct syn_verdict syn_judge(const struct registry *r, const struct instance *i,
         return (struct syn_verdict){.result = last};
     if (reply == REPLY_TO_SYN_ACCEPTED)
         return (struct syn_verdict){.result = SYN_ACCEPTED};
-    if (reply == REPLY_TO_SYN_REJECTED) /* The firewall would hide a recovery, so a failure cannot stand. */
+    bool hides_recovery = reply == REPLY_TO_SYN_REJECTED || reply == REPLY_TO_SYN_DENIED;
+    if (hides_recovery) /* A failure would stand for ever. */
         return (struct syn_verdict){.result = syn_is_failure(last) ? SYN_UNKNOWN : last};
 
     if (history.has_accepted || syn_has_accepted(last))

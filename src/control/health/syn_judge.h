@@ -11,7 +11,8 @@ enum syn_reply {
     REPLY_TO_SYN_RESET,
     REPLY_TO_SYN_NONE,
     REPLY_TO_SYN_REJECTED, /* by a firewall's ICMP error */
-    REPLY_TO_SYN_BARRED,   /* by a missing route, or the rules for checks */
+    REPLY_TO_SYN_DENIED,   /* by the rules for checks */
+    REPLY_TO_SYN_BARRED,   /* by a missing route, or another error on this host */
 };
 enum syn_reply syn_reply_of(const struct probe_result *result);
 

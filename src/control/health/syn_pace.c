@@ -83,7 +83,7 @@ enum syn_reply syn_pace_note_reply(struct syn_pace *p, struct syn_hosts *hosts, 
 static void update_doublings(struct syn_pace *p, enum syn_reply reply, enum syn_outcome outcome)
 {
     bool may_not_exist = reply == REPLY_TO_SYN_NONE && !p->has_replied && outcome == OUTCOME_OF_SYN_NONE;
-    bool is_unwelcome = reply == REPLY_TO_SYN_BARRED || reply == REPLY_TO_SYN_REJECTED;
+    bool is_unwelcome = reply == REPLY_TO_SYN_BARRED || reply == REPLY_TO_SYN_DENIED || reply == REPLY_TO_SYN_REJECTED;
     if (may_not_exist || is_unwelcome)
         p->n_doublings = MIN(p->n_doublings + 1, DOUBLINGS_MAX);
     else if (reply != REPLY_TO_SYN_NOT_SENT)

@@ -29,6 +29,7 @@ static void on_dialled(void *arg, int fd, int os_errno, const char *reason)
         result = result_timeout(TIMEOUT_CONNECT, result_timeout_text(a->timeout_ms, timeout));
     else
         result = result_of_errno(os_errno, reason);
+    result.is_denied = fd < 0 && os_errno == 0;
     result.skips_prerouting = target_is_own_external(&a->target);
     target_annotate(&a->target, &result, summary);
     list_remove(&a->link);

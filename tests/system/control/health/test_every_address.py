@@ -409,6 +409,20 @@ def test_rejections_are_no_silence_even_without_a_client(site, server):
     stays(lambda: all(site.serves(service, WORKING, VICTIM) for service in ports), INTERVAL_S + 5)
 
 
+def test_a_program_that_returns_at_an_address_that_is_no_longer_allowed_is_served(site, server):
+    daemon = site.daemon(VICTIM)
+    s = site.start_server(server, **SQLITE)
+    site.register("web", VICTIM)
+    add_working_instances(site, ["web"])
+    daemon.close()
+    site.wait_serves("web", WORKING)
+    s.stop()
+    site.daemon(VICTIM)
+    site.servers.clear()
+    site.start_server(server, **{**SQLITE, "store.path": s.path("store.db"), "health.allow": site.address(WORKING)})
+    site.wait_serves("web", WORKING, VICTIM)
+
+
 def test_a_program_that_returns_behind_a_rejecting_firewall_is_served(site, server):
     daemon = site.daemon(VICTIM)
     s = site.start_server(server)
