@@ -52,12 +52,42 @@ def host(tmp_path):
     host.close()
 
 
+def steer(rollcall):
+    """Stores a share and each kind of drain that has an author."""
+    for number, (name, *attributes) in enumerate([("stable", "--tag=v2"), ("canary", "--tag=canary"),
+                                                  ("of-tag", "--tag=v1"), ("of-region", "--region=ap"),
+                                                  ("of-own-region", "--region=sa"), ("single",)], 1):
+        rollcall("register", "cart", f"10.0.10.{number}", 80, f"--id={name}", "--ttl=0", *attributes)
+    rollcall("set", "cart", "--tag=canary", "--share=10", "--reason=release 2.1")
+    rollcall("drain", "cart", "--tag=v1", "--reason=zurück \"now\"")
+    rollcall("drain", "--region=ap", "--reason=power cut")
+    rollcall("drain", "cart", "--region=sa")
+    rollcall("drain", "cart", "single", "--reason=core dump")
+
+
+def lose_a_port(s, rollcall):
+    """Stores the results of the server's SYNs: one port has always accepted them, and one has stopped."""
+    with socket.create_server(("10.77.0.11", 80)):
+        with socket.create_server(("10.77.0.12", 80)):
+            for address, name in ("10.77.0.11", "alive"), ("10.77.0.12", "dead"):
+                rollcall("register", "tried", address, 80, f"--id={name}", "--ttl=0")
+            wait_until(lambda: rollcall("ls", "tried", "--json").stdout.count('"accepted"') == 2)
+        wait_until(lambda: s.query_records(s.name("all", "tried")) == ["10.77.0.11"])
+        wait_until(lambda: "dead" in rollcall("events", "--alerts", "tried").stdout)
+
+
+def save_listings(rollcall, samples, store):
+    """Each store is filled in a run of its own, so their times differ."""
+    (samples / f"{store}-overrides.json").write_text(rollcall("ls", "--overrides", "--json").stdout)
+    (samples / f"{store}-events.jsonl").write_text(rollcall("events", "--json", "--count=1000").stdout)
+
+
 def fill(servers, samples):
-    """Stores every kind of record through the first server."""
+    """Stores each kind of record that the previous release knows too, through the first server."""
     s = servers[0]
 
     def rollcall(*args, **kw):
-        s.cli("--token-file", samples / "admin.token", *args, **kw)
+        return s.cli("--token-file", samples / "admin.token", *args, **kw)
 
     s.cli("-s", f"unix:{s.unix_path}", "token", "create", "--yes", "admin", "admin", "-o", samples / "admin.token")
     for name in ("shop", "revoked"):
@@ -111,12 +141,21 @@ def fill(servers, samples):
     return rollcall
 
 
+def fill_all(s, samples):
+    """Adds what the previous release cannot store."""
+    rollcall = fill([s], samples)
+    steer(rollcall)
+    lose_a_port(s, rollcall)
+    return rollcall
+
+
 def test_standalone(server, samples, host, tmp_path):
     with Upstream(host="10.77.0.53", port=53):
         (tmp_path / "resolv.conf").write_text("nameserver 10.77.0.53\n")
         s = server(dev=False, config="", dns="127.0.0.1:53", through=host.wrapper)
-        rollcall = fill([s], samples)
+        rollcall = fill_all(s, samples)
         rollcall("backup", samples / "backup.json")
+        save_listings(rollcall, samples, "sqlite")
         rollcall("export", "--format=nftables", "--output", samples / "rules.nft")
         wait_until(lambda: s.query_records(s.name("db")))
         (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\n")
@@ -134,7 +173,7 @@ def test_cluster(cluster, samples, monkeypatch):
     c = cluster(nodes=0)
     node = c.add("a", dev=False, config="", registry="127.0.0.1:5380",
                  options={"etcd.address": "127.0.0.1:5380", "forward.upstreams": "127.0.0.1:9"})
-    fill([node], samples)
+    save_listings(fill_all(node, samples), samples, "etcd")
     node.stop()
     pairs = json.loads(c.etcd.ctl("get", "--prefix", "/rollcall/", "--write-out=json"))["kvs"]
     values = {base64.b64decode(p["key"]).decode(): base64.b64decode(p.get("value", "")).decode() for p in pairs}
@@ -148,12 +187,13 @@ def define_daemon(directory):
     (directory / "cache.json").write_text('{"service": {"name": "cache", "address": "127.0.0.2", "port": 6379}}\n')
 
 
-def test_ports_of_the_server(server, samples, tmp_path):
+def test_service_files_of_the_server(server, samples, tmp_path):
     define_daemon(tmp_path / "services.d")
     with socket.create_server(("127.0.0.2", 6379)):
         s = server(dev=False, config="", options={"registry.services_dir": tmp_path / "services.d"})
         wait_until(lambda: list(Path(s.directory).glob("open-ports/*")))
-    shutil.copytree(s.path("open-ports"), samples / "state/open-ports")
+    for name in "open-ports", "valid-services":
+        shutil.copytree(s.path(name), samples / "state" / name)
 
 
 def test_agent(server, start_agent, samples, tmp_path):

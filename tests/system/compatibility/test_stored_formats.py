@@ -21,6 +21,7 @@ from fake_engine_host import WEB, FakeEngineHost
 from listing import ids, listed
 from ports import free_ports
 from rollcall_server import Server, ServerError
+from steering import canary_percent, served_ids, srv_records
 from waiting import TIMEOUT_S, wait_until
 
 RELEASES = sorted(Path(__file__).parent.glob("[0-9]*"))
@@ -70,7 +71,7 @@ def assert_has_everything(s, samples):
         instance.pop("node", None)  # Only a cluster has it.
     assert new["services"] == old["services"]
     assert new["settings"] == old["settings"]
-    for override in new["overrides"]:  # Old backups lack these. A store has the author, and a restore adds both.
+    for override in old["overrides"] + new["overrides"]:  # assert_has_steering compares these, which old backups lack.
         override.pop("author", None), override.pop("time_us", None)
     for part in ("overrides", "tokens"):
         entries = [entry for entry in new[part] if entry.get("name") != "first"]  # test_backup adds that token.
@@ -134,6 +135,38 @@ def assert_has_details_of_hosts(s, samples):
         assert client.execute_command("HOST", "10.0.9.1", "SERVICES") == ["awaited"]
 
 
+def assert_has_each(old, new):
+    """A later release may add records, and members to each."""
+    assert old
+    for record in old:
+        assert any(record.items() <= other.items() for other in new), record
+
+
+def assert_steers(s, samples):
+    """The share, and the drains of a tag, of two regions and of an instance, are in effect."""
+    if is_before(samples, "5.0"):
+        return
+    wait_until(lambda: served_ids(s, "cart") == ["canary", "stable"])
+    weights = {name: weight for name, (_, weight) in srv_records(s, "all.cart").items()}
+    assert canary_percent(weights) == pytest.approx(10, abs=0.2)
+
+
+def assert_has_steering(s, samples, store):
+    """Each drain and share has its author, time and reason too."""
+    if is_before(samples, "5.0"):
+        return
+    assert_steers(s, samples)
+    assert_has_each(json.loads((samples / f"{store}-overrides.json").read_text()),
+                    json.loads(rollcall(s, samples, "ls", "--overrides", "--json").stdout))
+
+
+def assert_has_history(s, samples, store):
+    if is_before(samples, "5.0"):
+        return
+    texts = (samples / f"{store}-events.jsonl").read_text(), rollcall(s, samples, "events", "--json", "-n1000").stdout
+    assert_has_each(*([json.loads(line) for line in text.splitlines()] for text in texts))
+
+
 def assert_has_hold_and_silence(s, samples):
     assert "planned" in rollcall(s, samples, "silence").stdout
     assert "blocked" in rollcall(s, samples, "register", "web", "10.0.0.5", 80, "--id=held", check=False).stderr
@@ -163,6 +196,8 @@ def test_sqlite_store_and_resolver_cache(server, samples):
     assert_has_names(s, samples)
     assert_has_ports_and_hosts(s, samples)
     assert_has_details_of_hosts(s, samples)
+    assert_has_steering(s, samples, "sqlite")
+    assert_has_history(s, samples, "sqlite")
     assert s.query_records(s.name("db")) == ["203.0.113.7"]
     assert "store_damaged" not in s.log()
     s.stop()
@@ -198,6 +233,7 @@ def test_backup(server, samples):
     s.cli("-s", f"unix:{s.unix_path}", "token", "create", "--yes", "first", "admin", "-o", samples / "first.token")
     rollcall(s, samples, "restore", samples / "backup.json", token="first")
     assert_has_everything(s, samples)
+    assert_has_steering(s, samples, "sqlite")
 
 
 def test_token_file(server, samples):
@@ -208,15 +244,19 @@ def test_token_file(server, samples):
             client.execute_command("REGISTER", "web", "10.0.0.1", 80)
 
 
-def test_etcd(cluster, samples):
+def start_with_etcd(cluster, values):
     c = cluster(nodes=0)
+    for key, value in values.items():
+        c.etcd.ctl("put", key, value)
+    return c, c.add("a", options=NO_UPSTREAM)
+
+
+def test_etcd(cluster, samples):
     values = json.loads((samples / "etcd.json").read_text())
     [silence] = (key for key in values if key.endswith("/silence/api"))
     for key, digits in (silence, 16), ("/rollcall/instances/web/held", 13):
         values[key] = postpone(values[key], digits)
-    for key, value in values.items():
-        c.etcd.ctl("put", key, value)
-    node = c.add("a", options=NO_UPSTREAM)
+    c, node = start_with_etcd(cluster, values)
     assert_has_everything(node, samples)
     assert_has_alerts(node, samples)
     assert_has_holders(node, samples)
@@ -224,6 +264,8 @@ def test_etcd(cluster, samples):
     assert_has_names(node, samples)
     assert_has_ports_and_hosts(node, samples)
     assert_has_details_of_hosts(node, samples)
+    assert_has_steering(node, samples, "etcd")
+    assert_has_history(node, samples, "etcd")
     assert_has_hold_and_silence(node, samples)
     assert "invalid_etcd_value" not in node.log()
     assert {key for key in values if re.match("/rollcall/(instances|settings)/", key)} <= set(c.etcd.keys())
@@ -252,6 +294,7 @@ def test_local_snapshot(samples):
         node.launch()
         node.wait_log("event=snapshot_loaded")
         assert_serves(node)
+        assert_steers(node, samples)
     finally:
         node.stop()
         node.clean()
@@ -281,6 +324,28 @@ def test_labels_of_a_deleted_image(server, start_agent, samples):
         host.start_agent(env={"STATE_DIRECTORY": str(samples / "agent")})
         host.wait_served(web)
         assert not host.listed(web)[0]["tags"]
+
+
+@pytest.mark.parametrize("samples", [path for path in RELEASES if not is_before(path, "5.0")], indirect=True,
+                         ids=lambda path: path.name)
+@pytest.mark.parametrize("store", ["sqlite", "etcd"])
+def test_results_of_syns(server, cluster, lone_host, samples, store):
+    """Both ports refuse now. That counts only because the store says that they have accepted."""
+    with lone_host:
+        if store == "sqlite":
+            s = start_with_state(server, samples)
+        else:
+            _, s = start_with_etcd(cluster, json.loads((samples / "etcd.json").read_text()))
+        wait_until(lambda: rollcall(s, samples, "ls", "tried", "--json").stdout.count('"result":"refused"') == 2)
+
+
+@releases_with("state/valid-services")
+def test_last_valid_service_file_of_the_server(server, samples, tmp_path):
+    (tmp_path / "services.d").mkdir(mode=0o755)
+    (tmp_path / "services.d/cache.json").write_text("{ invalid")
+    s = server(dev=False, config="", options={"server.state_dir": samples / "state",
+                                              "registry.services_dir": tmp_path / "services.d", **NO_UPSTREAM})
+    wait_until(lambda: "127.0.0.2" in rollcall(s, samples, "ls", "cache").stdout)
 
 
 @releases_with("state/open-ports")
