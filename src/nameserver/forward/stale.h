@@ -15,7 +15,7 @@ static inline bool forward_route_heeds_mark(const struct forward_route *route)
 /* Records what a response, as it has arrived, says about its server's registry. Returns true if that is stale. */
 bool forward_stale_note(struct forward *f, struct forward_inflight *inflight, uint8_t server, const uint8_t *packet,
                         size_t len, uint64_t now_ms);
-/* Does the same for a response whose query has ended. */
+/* Does the same for a response whose query has ended. Those count too, because a distant server loses every race. */
 void forward_stale_note_late(struct forward *f, uint8_t server, const uint8_t *packet, size_t len, uint64_t now_ms);
 bool forward_stale_is_among(const struct forward *f, uint32_t servers); /* True if any was stale when last heard. */
 /* Returns those of `servers` among which the next attempt chooses. That is never the empty set, unless `servers` is. */
