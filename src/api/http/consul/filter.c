@@ -65,7 +65,7 @@ static char read_escape(struct filter_parser *p)
     return '\0';
 }
 
-/* Appends the string in quotes or backticks to the filter's words. Returns false if it is not closed. */
+/* Appends the string in quotes or backticks at p->end. Returns false if it is not closed. */
 static bool copy_quoted(struct filter_parser *p)
 {
     char quote = *p->at++;
@@ -81,7 +81,7 @@ static bool copy_quoted(struct filter_parser *p)
     return true;
 }
 
-/* Appends the text before the first of `delimiters` to the filter's words. Returns false if it is empty. */
+/* Appends the text before the first of `delimiters` at p->end. Returns false if it is empty. */
 static bool copy_token(struct filter_parser *p, const char *delimiters)
 {
     size_t len = strcspn(p->at, delimiters);
@@ -91,7 +91,7 @@ static bool copy_token(struct filter_parser *p, const char *delimiters)
     return len > 0;
 }
 
-/* Reads a quoted string, or a token that ends before one of `delimiters`, into the filter's words. Returns the NUL-terminated
+/* Reads a quoted string, or a token that ends before one of `delimiters`, to p->end. Returns the NUL-terminated
  * copy, even after recording an error for an empty token or an unclosed quote. */
 static const char *read_word(struct filter_parser *p, const char *delimiters)
 {
