@@ -59,6 +59,8 @@ def judge(result):
     for few, many in zip(ours, list(ours)[1:]):
         for what, fields in [("CPU", ("server_s", "client_s"))] + [("elapsed", ("elapsed_s",))] * result.row.is_elapsed:
             a, b, limit = ours[few].ms(*fields), ours[many].ms(*fields), factor ** math.log10(many / few)
+            if a <= 0:  # A small server can sleep through a sample, as between two rounds of SYNs.
+                continue
             yield b / a / limit, TARGETS[2], (f"{b / a:.1f} times, limit {limit:g}: {number(a)} ms {what} at {few:,}, "
                                               f"{number(b)} at {many:,}")
     for n, cell in ours.items():
