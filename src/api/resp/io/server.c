@@ -317,9 +317,15 @@ void protocol_server_configure(struct protocol_server *c, uint32_t max_clients, 
 
 void protocol_server_each_client(const struct protocol_server *c, access_client_fn *visit, void *arg)
 {
-    for (uint32_t i = 0; i < c->n_slots; i++)
+    enum { AHEAD = 8 }; /* Idle connections are not in the CPU's cache. */
+    for (uint32_t i = 0; i < c->n_slots; i++) {
+        if (i + AHEAD < c->n_slots && c->slots[i + AHEAD].conn != NULL) {
+            __builtin_prefetch(&c->slots[i + AHEAD].conn->client.is_node);
+            __builtin_prefetch(&c->slots[i + AHEAD].conn->client.access.fd);
+        }
         if (c->slots[i].conn != NULL && !c->slots[i].conn->client.is_node)
             visit(arg, &c->slots[i].conn->client.access);
+    }
 }
 
 void protocol_server_set_tokens(struct protocol_server *c, const struct access_tokens *tokens)
