@@ -103,7 +103,8 @@ static const char *as_shown(struct http_filter *f, const char *text)
 
 static bool wants(struct json_visitor *v, const char *key)
 {
-    const struct http_filter *f = CONTAINER_OF(v, struct http_filter, visitor);
+    struct http_filter *f = CONTAINER_OF(v, struct http_filter, visitor);
+    f->cost += STEP_COST * f->n_tests;
     for (struct filter_test *t = f->tests; t < f->tests + f->n_tests; t++)
         if (is_on_path(f, t, key) || is_at_item(f, t))
             return true;
@@ -125,6 +126,7 @@ static void on_open(struct json_visitor *v, const char *key)
 static void on_close(struct json_visitor *v)
 {
     struct http_filter *f = CONTAINER_OF(v, struct http_filter, visitor);
+    f->cost += STEP_COST * f->n_tests;
     for (struct filter_test *t = f->tests; t < f->tests + f->n_tests; t++) {
         if (is_at_item(f, t))
             record_value(f, t, NULL, 0);
