@@ -86,7 +86,8 @@ def test_long_responses_are_complete_and_take_many_iterations(server):
         assert (status, headers.get("transfer-encoding")) == (200, "chunked") and iterations(s) - before > 30
         return text
 
-    laborious = "+or+".join(f"Checks.Name=={n}" for n in range(50))  # It has no output to end a slice.
+    slow_tests = [f"Checks.Name=={n}" for n in range(40)] + ["Node.ID+matches+`(.?){60}x`"] * 4
+    laborious = "+or+".join(slow_tests)  # It has no output to end a slice.
     assert service_ids(fetch(f"{WEB}?filter={laborious}")) == []
     assert service_ids(fetch(f"{WEB}?near=far")) == ["last", *ids]
     assert service_ids(fetch(WEB)) == service_ids(fetch(WEB)) == [*ids, "last"]
