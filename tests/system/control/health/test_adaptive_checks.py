@@ -15,11 +15,12 @@ from listing import check, state
 from waiting import lasts, sometimes, wait_until
 
 SOONER_THAN_THE_INTERVAL_S = 1.0
+UNTRIED = ("META", "rollcall-port-check", "no")  # No program listens on the port, so a SYN would fail the instance.
 
 
 def register(s, port, spec):
-    """Registers the instance "a". A second one without a check lets the service spare it."""
-    s.call("REGISTER", "web", "127.0.0.2", port, "ID", "spare", "TTL", "1h")
+    """Registers the instance "a". A second one, which is never probed, lets the service spare it."""
+    s.call("REGISTER", "web", "127.0.0.2", port, "ID", "spare", "TTL", "1h", *UNTRIED)
     s.call("REGISTER", "web", "127.0.0.1", port, "ID", "a", "TTL", "1h", "CHECK", spec)
     wait_until(lambda: is_served(s))
 
@@ -97,7 +98,7 @@ def test_last_instance_stays_in_dns(server):
         assert "as a last resort" in outputs[0] and "its port has refused connections" in outputs[0]
         assert "critical, served as last resort" in outputs[1] and "passing" not in outputs[1]
         assert "web serves only critical instances" in outputs[2]
-    s.call("REGISTER", "web", "127.0.0.2", 80, "ID", "spare")
+    s.call("REGISTER", "web", "127.0.0.2", 80, "ID", "spare", *UNTRIED)
     assert not is_served(s) and "It stays" not in s.cli("explain", "web").stdout + s.cli("explain", "web", "a").stdout
     listing = s.cli("ls", "web").stdout
     if time.monotonic() - began < 25:
