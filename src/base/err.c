@@ -8,7 +8,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/text/utf8.h"
 #include "base/text/visible.h"
 
 PRINTF_LIKE(3, 0) static void set_message(struct err *e, int code, const char *fmt, va_list args)
@@ -48,6 +50,23 @@ int err_in_file(struct err *e, int code, const char *file, int os_errno, const c
     return code;
 }
 
+/* Copies as much of the end of a path as fits into `cap` bytes in its visible form, with "..." for the rest. */
+static void copy_end_of_path(char *out, size_t cap, const char *path)
+{
+    char shown[ERR_TEXT_MAX * sizeof("<U+0000>")];
+    size_t len = strlen(path);
+    visible_copy(shown, sizeof(shown), path + len - MIN(len, ERR_TEXT_MAX));
+
+    const char *start = shown, *omission = "";
+    if (strlen(shown) >= cap) {
+        omission = "...";
+        start += strlen(shown) - (cap - sizeof("..."));
+        while (utf8_char_len((const uint8_t *)start, strlen(start)) == 0) /* It is inside a character. */
+            start++;
+    }
+    stpcpy(stpcpy(out, omission), start);
+}
+
 int err_at_line(struct err *e, int code, const char *file, unsigned line, const char *fmt, ...)
 {
     if (e == NULL)
@@ -58,7 +77,12 @@ int err_at_line(struct err *e, int code, const char *file, unsigned line, const 
     set_message(&reason, code, fmt, args);
     va_end(args);
 
-    err_in_file(e, code, file, 0, "%s:%u: %s", file, line, reason.text);
+    /* A long path must not push the line and the reason out of the message. */
+    char path[ERR_TEXT_MAX];
+    size_t rest_len = (size_t)snprintf(NULL, 0, ":%u: %s", line, reason.text);
+    copy_end_of_path(path, sizeof(path) - MIN(rest_len, ERR_TEXT_MAX - ERR_FILE_MAX), file);
+
+    err_in_file(e, code, file, 0, "%s:%u: %s", path, line, reason.text);
     e->line = line;
     return code;
 }

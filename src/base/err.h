@@ -54,7 +54,7 @@ int err_set_code(struct err *e, int code);
 /* Like err_set, and records the file at fault. `os_errno` may be 0. Neither is added to the text. */
 int err_in_file(struct err *e, int code, const char *file, int os_errno, const char *fmt, ...) PRINTF_LIKE(5, 6);
 
-/* Like err_set, and records the position. The text begins with "FILE:LINE: ". */
+/* Like err_set, and records the position. The text begins with "FILE:LINE: ", where a long FILE loses its start. */
 int err_at_line(struct err *e, int code, const char *file, unsigned line, const char *fmt, ...) PRINTF_LIKE(5, 6);
 
 /* Returns the generic message for an error code. Never returns NULL. */

@@ -185,6 +185,30 @@ static void an_error_has_a_position_until_it_is_replaced(void **state)
     assert_int_equal(e.line, 0);
 }
 
+static void a_long_path_leaves_room_for_the_line_and_the_reason(void **state)
+{
+    static const char *const characters[] = {"a", "\xd5", "\x01", "\u6587"};
+    static const char end[] = "/web.json:12: unexpected comma";
+    for (size_t i = 0; i < sizeof(characters) / sizeof(characters[0]); i++) {
+        char path[1024], *at = path;
+        for (unsigned n = 1; n <= 300; n++) {
+            struct err e;
+            at = stpcpy(at, characters[i]);
+            stpcpy(at, "/web.json");
+            err_at_line(&e, ERR_BADARG, path, 12, "unexpected %s", "comma");
+            assert_string_equal(e.text + strlen(e.text) - strlen(end), end);
+
+            bool is_plain_and_fits = i == 0 && n + strlen(end) < ERR_TEXT_MAX;
+            if (is_plain_and_fits)
+                assert_memory_equal(e.text, path, strlen(path));
+            if (n == 300)
+                assert_memory_equal(e.text, "...", 3);
+            if (i == 3)
+                assert_null(strchr(e.text, '<'));
+        }
+    }
+}
+
 static void lease_clock_ignores_time_jumps(void **state)
 {
     struct lease_clock c;
@@ -493,6 +517,7 @@ int main(void)
         cmocka_unit_test(an_error_is_cut_between_characters),
         cmocka_unit_test(pasted_white_space_is_trimmed),
         cmocka_unit_test(an_error_has_a_position_until_it_is_replaced),
+        cmocka_unit_test(a_long_path_leaves_room_for_the_line_and_the_reason),
         cmocka_unit_test(lease_clock_ignores_time_jumps),
         cmocka_unit_test(dates_match_the_c_library),
         cmocka_unit_test(system_clocks_are_plausible),
