@@ -20,12 +20,18 @@
 /* Like CSTR_COPY, for the part of `text` before the first of the characters in `stop`. */
 #define CSTR_COPY_UNTIL(array, text, stop) cstr_copy_until(array, ARRAY_LEN(array), text, stop)
 
+/* Copies `len` bytes and appends a NUL. The caller must have checked that `out` holds len + 1 bytes. */
+static inline void cstr_from_bytes(char *out, const void *bytes, size_t len)
+{
+    memcpy(out, bytes, len);
+    out[len] = '\0';
+}
+
 /* Copies at most `max` bytes of `text`, and a NUL, whose address it returns. Several times faster than snprintf. */
 static inline char *cstr_put(char *out, const char *text, size_t max)
 {
     size_t len = strnlen(text, max);
-    memcpy(out, text, len);
-    out[len] = '\0';
+    cstr_from_bytes(out, text, len);
     return out + len;
 }
 
@@ -33,14 +39,7 @@ static inline char *cstr_put(char *out, const char *text, size_t max)
 static inline void cstr_copy_until(char *out, size_t cap, const char *text, const char *stop)
 {
     size_t len = strcspn(text, stop);
-    cstr_put(out, text, len < cap ? len : cap - 1);
-}
-
-/* Copies `len` bytes and appends a NUL. The caller must have checked that `out` holds len + 1 bytes. */
-static inline void cstr_from_bytes(char *out, const void *bytes, size_t len)
-{
-    memcpy(out, bytes, len);
-    out[len] = '\0';
+    cstr_from_bytes(out, text, len < cap ? len : cap - 1);
 }
 
 /* Copies `text` to *at, which must have room, and moves *at past the copy. Returns the copy. */
