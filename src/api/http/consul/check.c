@@ -112,8 +112,12 @@ static bool needs_synthetic_check(const struct instance *i, enum check_status ov
 bool consul_check_at(const struct instance *i, enum check_status overall, uint16_t k, struct consul_check *out)
 {
     uint16_t n_real = instance_n_check_specs(i);
-    *out = (struct consul_check){.index = k, .status = k < n_real ? status_at(i, k, overall) : CHECK_CRITICAL};
-    return k < n_real || (k == n_real && needs_synthetic_check(i, overall));
+    if (k < n_real) {
+        *out = (struct consul_check){.index = k, .status = status_at(i, k, overall)};
+        return true;
+    }
+    *out = (struct consul_check){.index = k, .status = CHECK_CRITICAL};
+    return k == n_real && needs_synthetic_check(i, overall);
 }
 
 static bool is_synthetic(const struct instance *i, const struct consul_check *c)

@@ -20,53 +20,12 @@
 #include <string.h>
 #include <strings.h>
 
+#include "api/http/consul/id_entry.h"
 #include "api/http/consul/nodes.h"
-#include "base/hash.h"
-#include "base/list.h"
-#include "base/map.h"
-#include "base/slots.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "base/xalloc.h"
-
-#define N_REMOVALS 4096 /* slots in http_ids.removals */
-
-enum entry_kind {
-    ENTRY_SERVICE, /* the text is a ServiceID */
-    ENTRY_CHECK,   /* a CheckID other than the default */
-    ENTRY_NODE,    /* the name of an external node or of a host; see recorded_node */
-    ENTRY_AGENT,   /* the name of the cluster node on whose host the instance runs */
-};
-
-struct consul_id_entry {
-    struct map_node by_text; /* in the map only if is_newest */
-    struct map_node by_instance;
-    struct list duplicates; /* ring of entries with the same kind and text, newest first */
-    struct instance *instance;
-    const char *text;     /* borrowed from the instance spec */
-    uint64_t description; /* for ENTRY_NODE; see consul_node_description */
-    /* If is_newest, the entries of the ring that have is_hostless set, and the neighbours whose descriptions differ. */
-    uint32_t n_hostless, n_differences;
-    uint32_t slot; /* in http_ids.nodes, for the newest ENTRY_NODE */
-    uint8_t kind;
-    bool is_newest;
-    bool is_hostless; /* The instance has no recorded_node. */
-};
-
-/* Records that a host has had an instance with some ServiceID. */
-struct removal {
-    uint64_t host_and_id, endpoint; /* hashes */
-};
-
-struct http_ids {
-    struct registry *registry;
-    struct map by_text, by_instance;
-    struct slots nodes; /* the newest entry of each ENTRY_NODE ring */
-    uint64_t key;
-
-    struct removal removals[N_REMOVALS]; /* by host_and_id; a collision forgets the older one */
-};
 
 /* ── metadata ── */
 
@@ -110,13 +69,7 @@ static bool entry_matches(const struct consul_id_entry *e, uint8_t kind, const c
     return strcmp(e->text, text) == 0;
 }
 
-static uint64_t hash_of_instance(const struct http_ids *ids, const struct instance *i)
-{
-    return hash_mix((uintptr_t)i ^ HASH_C1, ids->key ^ HASH_C2);
-}
-
-/* Returns the newest entry with this kind and text, or NULL. */
-static struct consul_id_entry *first_entry(const struct http_ids *ids, uint8_t kind, const char *text)
+struct consul_id_entry *id_entry_first(const struct http_ids *ids, uint8_t kind, const char *text)
 {
     MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_text, by_text, hash_of(ids, kind, text))
         if (entry_matches(e, kind, text))
@@ -124,17 +77,10 @@ static struct consul_id_entry *first_entry(const struct http_ids *ids, uint8_t k
     return NULL;
 }
 
-/* Returns the next older entry with the same kind and text, or NULL. */
-static struct consul_id_entry *next_entry(const struct consul_id_entry *e)
-{
-    struct consul_id_entry *next = CONTAINER_OF(e->duplicates.next, struct consul_id_entry, duplicates);
-    return next->is_newest ? NULL : next;
-}
-
 /* Returns any entry of the instance, or NULL. */
 static struct consul_id_entry *entry_of(const struct http_ids *ids, const struct instance *i)
 {
-    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, hash_of_instance(ids, i))
+    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, id_entry_instance_hash(ids, i))
         if (e->instance == i)
             return e;
     return NULL;
@@ -148,12 +94,6 @@ static void count_entry(struct consul_id_entry *newest, const struct consul_id_e
     int n_added = (before != e->description) + (e->description != after) - (before != after);
     newest->n_differences += (uint32_t)(change * n_added);
     newest->n_hostless += (uint32_t)(change * e->is_hostless);
-}
-
-/* Returns the first entry of a ring without reading a text. The keyed hash, which all entries keep, stands for it. */
-static struct consul_id_entry *newest_of(const struct http_ids *ids, const struct consul_id_entry *e)
-{
-    return CONTAINER_OF(map_first(&ids->by_text, e->by_text.hash), struct consul_id_entry, by_text);
 }
 
 static void make_newest(struct http_ids *ids, struct consul_id_entry *e, const struct consul_id_entry *former)
@@ -171,7 +111,7 @@ static void make_newest(struct http_ids *ids, struct consul_id_entry *e, const s
  * duplicates. */
 static void insert(struct http_ids *ids, struct consul_id_entry *e)
 {
-    struct consul_id_entry *before = first_entry(ids, e->kind, e->text);
+    struct consul_id_entry *before = id_entry_first(ids, e->kind, e->text);
     list_init(&e->duplicates);
     if (before != NULL) {
         map_remove(&ids->by_text, &before->by_text);
@@ -183,15 +123,15 @@ static void insert(struct http_ids *ids, struct consul_id_entry *e)
     e->by_text.hash = hash_of(ids, e->kind, e->text);
     make_newest(ids, e, before != NULL ? before : e);
     count_entry(e, e, 1);
-    map_insert(&ids->by_instance, &e->by_instance, hash_of_instance(ids, e->instance));
+    map_insert(&ids->by_instance, &e->by_instance, id_entry_instance_hash(ids, e->instance));
 }
 
 /* Removes an entry from the index and frees it. If it was the newest with its text, the next older one takes its place.
  * Must not read the text of any entry, because the spec that owns it may already have been freed. */
 static void drop(struct http_ids *ids, struct consul_id_entry *e)
 {
-    struct consul_id_entry *next = next_entry(e);
-    count_entry(newest_of(ids, e), e, -1);
+    struct consul_id_entry *next = id_entry_next(e);
+    count_entry(id_entry_newest(ids, e), e, -1);
     if (e->is_newest) {
         map_remove(&ids->by_text, &e->by_text);
         if (next != NULL)
@@ -298,8 +238,8 @@ static bool is_uniform(const struct consul_id_entry *newest)
 /* Returns false if the nodes would be the same without the instance. */
 static bool shapes_node(const struct http_ids *ids, const struct instance *i)
 {
-    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, hash_of_instance(ids, i))
-        if (e->instance == i && e->kind == ENTRY_NODE && !is_uniform(newest_of(ids, e)))
+    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, id_entry_instance_hash(ids, i))
+        if (e->instance == i && e->kind == ENTRY_NODE && !is_uniform(id_entry_newest(ids, e)))
             return true;
     return false;
 }
@@ -491,10 +431,10 @@ static bool find_on_host(const struct id_search *s, const char *host, const stru
     const struct consul_id_entry *in_step = newest;
     for (size_t k = 0; k < n; k++) {
         struct instance *i = candidates[k];
-        in_step = next_entry(in_step);
+        in_step = id_entry_next(in_step);
         if (in_step == NULL)
             return false;
-        MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, hash_of_instance(ids, i)) {
+        MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, id_entry_instance_hash(ids, i)) {
             if (e->instance != i || e->by_text.hash != newest->by_text.hash || rank_of(s, i) == RANK_NONE)
                 continue;
             if (*found != NULL && *found != i)
@@ -518,7 +458,7 @@ static void consider_ring(struct id_search *s, const struct consul_id_entry *new
         consider_candidate(s, near);
 
     uint32_t n_hostless = s->node == NULL && s->address == NULL ? newest->n_hostless : 0;
-    for (const struct consul_id_entry *e = newest; e != NULL; e = next_entry(e)) {
+    for (const struct consul_id_entry *e = newest; e != NULL; e = id_entry_next(e)) {
         bool needs_all = !is_narrowed || (s->accepts_sole && !s->is_ambiguous[RANK_SOLE]);
         if (!needs_all && n_hostless == 0)
             return;
@@ -533,7 +473,7 @@ static void consider_ring(struct id_search *s, const struct consul_id_entry *new
 static void consider_all(struct id_search *s, uint8_t kind, const char *text)
 {
     struct http_ids *ids = s->call->server->ids;
-    const struct consul_id_entry *newest = first_entry(ids, kind, text);
+    const struct consul_id_entry *newest = id_entry_first(ids, kind, text);
     if (newest != NULL)
         consider_ring(s, newest);
     if (kind != ENTRY_SERVICE)
@@ -640,121 +580,6 @@ struct instance *http_ids_check_or_sole(const struct http_call *call, const char
                           .is_failure = status == CHECK_CRITICAL,
                           .accepts_sole = call->server->has_agent_per_host};
     return find_check(&s, check);
-}
-
-/* ── nodes ── */
-
-struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node)
-{
-    struct consul_id_entry *e = first_entry(ids, ENTRY_AGENT, node);
-    return e != NULL ? e->instance : NULL;
-}
-
-bool http_ids_confirm_node(const struct http_server *s, struct listed_node node)
-{
-    if (strcmp(consul_node_name(s, node.instance), node.name) != 0)
-        return false;
-    return consul_is_external(node.instance) || !consul_is_server(s, node.name);
-}
-
-static bool names_its_node(const struct http_server *s, const struct consul_id_entry *e)
-{
-    return e->kind == ENTRY_NODE && http_ids_confirm_node(s, (struct listed_node){e->instance, e->text});
-}
-
-/* Returns the instance of the first entry from `e` on whose text is the name of its node, or NULL. */
-static struct instance *first_on_node(const struct http_server *s, const struct consul_id_entry *e)
-{
-    for (; e != NULL; e = next_entry(e))
-        if (names_its_node(s, e))
-            return e->instance;
-    return NULL;
-}
-
-struct instance *http_ids_node_instance(const struct http_server *s, const char *node)
-{
-    return first_on_node(s, first_entry(s->ids, ENTRY_NODE, node));
-}
-
-struct instance *http_ids_node_next(const struct http_server *s, const struct instance *i)
-{
-    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &s->ids->by_instance, by_instance, hash_of_instance(s->ids, i))
-        if (e->instance == i && names_its_node(s, e))
-            return first_on_node(s, next_entry(e));
-    return NULL;
-}
-
-const struct instance *http_ids_node_founder(const struct http_server *s, const char *node)
-{
-    const struct instance *founder = NULL;
-    for (const struct instance *i = http_ids_node_instance(s, node); i != NULL; i = http_ids_node_next(s, i)) {
-        if (spec_meta(i->spec, META_NODE_GUEST) != NULL || consul_is_on_reserved_node(s, i))
-            continue;
-        if (consul_is_external(i)) /* It would have been marked if another token had been there first. */
-            return i;
-        if (founder == NULL || i->order < founder->order)
-            founder = i;
-    }
-    return founder;
-}
-
-/* catalog/register marks its guests. Other registrations do not look at the node, so their author decides. */
-bool http_is_node_guest(const struct instance *i, const struct instance *founder)
-{
-    if (spec_meta(i->spec, META_NODE_GUEST) != NULL)
-        return true;
-    return !consul_is_external(i) && !i->spec->is_by_admin && !spec_same_author(i->spec, founder->spec);
-}
-
-/* Chooses the newest instance that the client may read, and a guest only if there is no other. `newest` may be NULL.
- * The result has yet to be confirmed. */
-static struct listed_node describe_node(const struct http_call *call, const struct consul_id_entry *newest)
-{
-    const struct http_server *s = call->server;
-    const struct instance *founder = NULL;
-    struct listed_node guest = {.instance = NULL};
-    for (const struct consul_id_entry *e = newest; e != NULL; e = next_entry(e)) {
-        const struct listed_node node = {.instance = e->instance, .name = e->text};
-        if (!http_is_allowed(call, RIGHT_READ, e->instance->service->name) ||
-            consul_is_on_reserved_node(s, e->instance))
-            continue;
-        if (newest->n_differences == 0) /* Any of the instances will do. */
-            return node;
-        if (!names_its_node(s, e))
-            continue;
-
-        if (guest.instance == NULL) {
-            founder = http_ids_node_founder(s, e->text);
-            guest = node;
-        }
-        if (!http_is_node_guest(e->instance, founder))
-            return node;
-    }
-    return guest;
-}
-
-const struct instance *http_ids_find_node(const struct http_call *call, const char *name)
-{
-    struct listed_node node = describe_node(call, first_entry(call->server->ids, ENTRY_NODE, name));
-    return node.instance != NULL && http_ids_confirm_node(call->server, node) ? node.instance : NULL;
-}
-
-bool http_ids_next_node(const struct http_call *call, uint64_t *cursor, struct listed_node *out)
-{
-    const struct slots *nodes = &call->server->ids->nodes;
-    if (*cursor >= nodes->n)
-        return false;
-    *out = describe_node(call, nodes->items[(*cursor)++]);
-    return true;
-}
-
-size_t http_ids_node_cursors(const struct http_ids *ids, const struct instance *i, uint64_t out[HTTP_IDS_NODES_MAX])
-{
-    size_t n = 0;
-    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, hash_of_instance(ids, i))
-        if (e->instance == i && e->kind == ENTRY_NODE)
-            out[n++] = newest_of(ids, e)->slot;
-    return n;
 }
 
 /* ── ID formatting ── */
