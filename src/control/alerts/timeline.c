@@ -14,7 +14,7 @@ struct alert_record *alert_history_add(struct alert_tracker *tracker, struct ale
         event->wall_us = saved->wall_us;
         if (saved->since_us != 0)
             event->since_us = saved->since_us;
-        onset_recall(tracker, event); /* When the copy came, the registry did not have the failure yet. */
+        onset_recall(tracker, saved); /* When the copy came, the registry did not have the failure yet. */
         return alert_record_new(event, spec);
     }
 

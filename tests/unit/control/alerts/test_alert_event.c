@@ -759,6 +759,24 @@ static void restart_keeps_the_reason_and_the_start_of_an_alert(void **state)
     assert_int_equal(latest(NULL)->since_us, failed_us);
 }
 
+static void follower_that_is_behind_takes_the_start_of_an_outage_from_the_leader(void **state)
+{
+    alert_tracker_recall(tracker(), now_us());
+    start("a", "ttl 1d");
+    uint64_t started_us = now_us();
+    struct alert_tracker *of_leader = stop_server();
+
+    teardown(state);
+    setup(state);
+    alert_tracker_recall(tracker(), now_us());
+    notify_advance(&f, 2 * SECOND);
+    copy_history(of_leader, tracker());
+    alert_tracker_free(of_leader);
+    start("a", "ttl 1d");
+    expect_after(2 * MINUTE, "critical web/a (0/1), service_down web/ (0/1)");
+    assert_int_equal(latest(NULL)->since_us, started_us);
+}
+
 static void restart_gives_no_second_allowance(void **state)
 {
     start("a", "ttl 1d");
@@ -1105,6 +1123,7 @@ int main(void)
         TEST(tag_is_missed_only_while_an_instance_could_get_it),
         TEST(default_check_can_give_a_tag),
         TEST(restart_keeps_the_reason_and_the_start_of_an_alert),
+        TEST(follower_that_is_behind_takes_the_start_of_an_outage_from_the_leader),
         TEST(restart_gives_no_second_allowance),
         TEST(restart_reports_what_has_changed_meanwhile),
         TEST(restart_keeps_a_loss_until_it_is_replaced),
