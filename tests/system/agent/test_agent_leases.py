@@ -137,7 +137,7 @@ def test_a_silent_agent_is_treated_like_a_silent_rollcall_run(server, start_agen
     """Its instances leave DNS after the renew timeout if others remain, and return only with new results."""
     s = server()
     target = ScriptedTarget()
-    s.call("REGISTER", "web", "127.0.0.3", 80)
+    s.call("REGISTER", "web", "127.0.0.3", 80, "META", "rollcall-port-check", "no")
     short = {**WEB, "renew_timeout": 1}
     check = {"http": f"http://{target.endpoint}/200", "interval": "1h"}
     put(files, "web.json", [{**short, "check": check}, {**short, "name": "last", "check": check}])

@@ -103,7 +103,7 @@ def test_waiting_does_not_overlook_another_token_on_the_host(site):
 
 
 def test_waiting_does_not_overlook_another_tokens_instance_of_its_own_service(site):
-    site.listen(A, 1), site.listen(B, 1)
+    site.listen(A, 1), site.listen(A, 2), site.listen(B, 1)
     site.cli(A, "app", "register", "web", A, 1, "--ttl", 0)
     site.cli(B, "app", "register", "web", B, 1, "--ttl", 0)
     site.cli(SERVER, "admin", "register", "web", A, 2, "--ttl", 0)
