@@ -167,7 +167,7 @@ def test_only_routable_addresses(bare_host):
     routable = [host.endpoint(name) for name in networks.keys() & {"lan", "routed"}]
     host.wait_served(*routable, host.endpoint("both", "lan"), (HOST_ADDRESS, 8081), requested)
     for name in ("default", "shop", "closed"):
-        wait_log(host, name, "is not registered", host.endpoint(name)[0])
+        wait_log(host, name, "is skipped", host.endpoint(name)[0])
 
 
 # ── health ──
